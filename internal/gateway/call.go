@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/pkg/client"
@@ -43,13 +44,11 @@ type call struct {
 
 	operation *operation // nil unless the call shares a request
 
-	reassigned   bool // x is a second caller, because the body named another tenant
-	upkeepBatch  bool // see isUpkeepBatch
-	counted      bool // the request has entered the longPool
-	slot         longSlot
-	memory, turn lease
-	place        lease // in the crowd
-	payload      lease // see reservePayload
+	reassigned   bool           // x is a second caller, because the body named another tenant
+	priority     admit.Priority // the route's; admitBody raises that of a batch
+	slot         *admit.Slot    // nil unless the request has counted as a wait or a stream
+	memory, turn admit.Lease    // see admitBody
+	payload      admit.Lease    // see reservePayload
 
 	// For the audit log.
 	request       proto.Message // the forwarded request, or nil
@@ -80,9 +79,9 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *call) handle() {
 	g, r := c.g, c.r
 	code := codeOK
-	defer c.releaseBudgets() // also after a panic
+	defer c.releaseLeases() // also after a panic
 	err := c.serve()
-	c.releaseBudgets()
+	c.releaseLeases()
 	if err != nil {
 		code = codeOf(err)
 		if errors.Is(err, context.Canceled) && r.Context().Err() != nil {
@@ -134,10 +133,7 @@ func (c *call) serve() (err error) {
 			return c.route.tokenDenial()
 		}
 	}
-	defer c.g.requests.Add(-1)
-	if c.g.requests.Add(1) > crowd {
-		c.joinCrowd()
-	}
+	defer c.g.limits.Leave(c.g.limits.Enter(c.ctx, c.tenant, c.priority))
 	if err := c.readInput(); err != nil {
 		return err
 	}

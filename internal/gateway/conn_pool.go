@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -26,7 +26,7 @@ type caller struct {
 	inbox  inbox // for lock and batch requests, which bypass client
 
 	tenant string
-	long   int          // waits and streams in flight; guarded by longPool.mu
+	long   int          // waits and streams in flight; guarded by admit.WaitPool
 	refs   atomic.Int64 // requests and background cleanups
 	used   bool         // since the last sweep; guarded by callerTable.mu
 }
@@ -47,10 +47,6 @@ type callerTable struct {
 	all    map[callerKey]*caller
 	sweep  *time.Timer
 	closed bool
-}
-
-func (r *route) renewsOrReleases() bool {
-	return r.verb != nil && r.verb.Upkeep || slices.Contains(r.headers, tokenHeader) || r == operationsRoute
 }
 
 // connect authenticates the request and returns its caller. Call done after use.
@@ -85,7 +81,7 @@ func (c *call) connect() (*caller, error) {
 	return x, err
 }
 
-func (c *call) callerKey() callerKey { return callerKey{c.from, c.tenant, c.route.renewsOrReleases()} }
+func (c *call) callerKey() callerKey { return callerKey{c.from, c.tenant, c.priority != admit.Normal} }
 
 // shareOf returns the key of the caller that a new address uses.
 func (p *callers) shareOf(key callerKey) callerKey {

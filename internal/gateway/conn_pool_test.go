@@ -175,10 +175,11 @@ func TestCallerCannotUseAllLongRequests(t *testing.T) {
 	if greedy, other := admitted("greedy"), admitted("other"); greedy != limit || other != limit/64 {
 		t.Errorf("the first caller got %d long requests and the second %d", greedy, other)
 	}
+	n := limit + limit/64
 	for i := range 20 {
-		admitted(fmt.Sprint("u", i))
+		n += admitted(fmt.Sprint("u", i))
 	}
-	if n := r.g.long.usage.Total(); n != limit+limit/8 {
+	if n != limit+limit/8 {
 		t.Errorf("%d long requests in total", n)
 	}
 }

@@ -33,6 +33,7 @@ type rejection struct {
 	status     int    // 0: derived from the code
 	allow      string // Allow header of a 405 response
 	retryAfter int    // Retry-After in seconds; 0 means 1
+	delayed    bool   // see admit.Limit
 }
 
 // Error implements error.

@@ -2,10 +2,8 @@ package gateway
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"net/http"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +13,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/audit"
 )
 
@@ -107,26 +106,17 @@ type Observer interface {
 
 // Gateway serves the HTTP API. Call Close to release its resources.
 type Gateway struct {
-	cfg      Config
-	prefix   string // subject prefix, including the dot
-	callers  callers
-	tokens   atomic.Pointer[Tokens]
-	bearers  bearers
-	reloads  atomic.Uint64 // of the users
-	long     longPool
-	memory   budget    // bytes of large bodies
-	payloads budget    // bytes of the metadata and values of acquires
-	reads    budget    // concurrent reads of streams
-	crowd    budget    // only counts; see call.joinCrowd
-	paced    budget    // see call.pace
-	turns    budget    // concurrent decodings and encodings of large bodies
-	drivers  sync.Pool // of *driver
-	waits    sync.Pool // of *waitContext
-
-	operations budget // bytes of shared operations outside the longPool
+	cfg     Config
+	prefix  string // subject prefix, including the dot
+	callers callers
+	tokens  atomic.Pointer[Tokens]
+	bearers bearers
+	reloads atomic.Uint64 // of the users
+	limits  *admit.HTTP
+	drivers sync.Pool // of *driver
+	waits   sync.Pool // of *waitContext
 
 	description func() ([]byte, error) // of the API; anyone may request it
-	requests    atomic.Int64           // in flight
 
 	certificates certificateCalls
 	clusterValue atomic.Pointer[[1]string] // of clusterHeader, shared by all responses
@@ -167,17 +157,7 @@ func New(cfg Config) *Gateway {
 	g.ctx, g.cancel = context.WithCancelCause(context.Background())
 	g.drain, g.endDrain = context.WithCancelCause(g.failFast(context.Background()))
 	g.servers = newHTTPServers(cfg.Logger, shutdownField)
-	g.long.usage.Capacity = cfg.MaxLong
-	g.long.calls = make(map[string]*list.List)
-	g.memory.usage.Capacity = bodyMemory(cfg.MemoryLimit)
-	g.memory.ceiling = 4 * g.memory.usage.Capacity
-	g.payloads.usage.Capacity = g.memory.usage.Capacity
-	g.payloads.ceiling = g.memory.ceiling
-	g.operations.usage.Capacity = g.memory.usage.Capacity
-	g.operations.ceiling = g.memory.ceiling
-	g.turns.usage.Capacity = max(1, runtime.GOMAXPROCS(0)/2)
-	g.reads.usage.Capacity = streamReadsPerCPU * runtime.GOMAXPROCS(0)
-	g.paced.usage.Capacity = runtime.GOMAXPROCS(0)
+	g.limits = admit.NewHTTP(cfg.MemoryLimit, cfg.MaxLong, cfg.AffordableLong)
 	g.description = sync.OnceValues(func() ([]byte, error) { return description(cfg.Version) })
 	g.callers.init(g)
 	return g

@@ -14,6 +14,7 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/gateway/hold"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -46,7 +47,7 @@ type driverState struct {
 	events  *nats.Subscription
 	watched bool // the request has subscribed to events
 	plain   plainTakes
-	payload lease
+	payload admit.Lease
 
 	result    hold.Result
 	responded bool
@@ -84,7 +85,7 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 		return err
 	}
 	d.payload = c.payload // the cleanup can outlast the call
-	c.payload = lease{}
+	c.payload = admit.Lease{}
 	key, _ := spec.Key.(*idempotencyKey)
 	if err := d.plain.begin(c, key); err != nil {
 		d.close()
@@ -158,7 +159,7 @@ func (d *driver) countWait() {
 	case d.watched && c.tenant == unverified:
 		c.verifyTenant()
 		c.countLong()
-	case c.counted:
+	case c.slot != nil:
 	case c.x.displaced.Load() && d.watched:
 		c.cancel(errDisplaced)
 	case d.watched, d.Now() > cmp.Or(c.g.cfg.Timeout, commandTimeout):
@@ -259,7 +260,7 @@ func decodeResponse(m *nats.Msg, reply proto.Message) *coorddv1.Error {
 // close ends all deliveries to the driver, and makes it available to another request.
 func (d *driver) close() {
 	g, x := d.c.g, d.c.x
-	g.payloads.resize(&d.payload, 0)
+	d.payload.Release()
 	d.timer.Stop()
 	x.denials.unwatch(&d.denial)
 	d.Watch(0)

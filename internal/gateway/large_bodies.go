@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -16,8 +16,6 @@ const (
 	// smallBody is the size up to which a body needs no share of the memory or the CPU. It fits every
 	// renewal and release, including an election's value.
 	smallBody = 8 << 10
-	// maxBodyBytes is the memory for larger requests and responses, which the tenants share.
-	maxBodyBytes = 256 << 20
 	// bodyCopies is how many times a body is in memory while it is decoded or encoded.
 	bodyCopies = 3
 	// A response's size is unknown until it arrives, so a request reserves these amounts in advance.
@@ -26,17 +24,6 @@ const (
 	// maxBodyWait is how long a request waits for memory or CPU. The server's read timeout includes it.
 	maxBodyWait = 5 * time.Second
 )
-
-var errLargeBodies = reject(coorddv1.CodeBusy,
-	"too many large requests and responses on this node: this namespace exceeds its share")
-
-// bodyMemory returns the memory for large bodies under a memory limit, which may be 0 for none.
-func bodyMemory(limit uint64) int {
-	if limit == 0 {
-		return maxBodyBytes
-	}
-	return int(min(maxBodyBytes, limit/16))
-}
 
 // responseReserve returns the memory to reserve for a response of the route.
 func (r *route) responseReserve() int {
@@ -56,8 +43,10 @@ func (c *call) admitBody() error {
 	amount := c.route.responseReserve()
 	if size > smallBody {
 		amount += bodyCopies * size
+	} else if c.route.verb == verb.Batch {
+		c.prioritizeBatch(size)
 	}
-	if amount == 0 || c.isUpkeepBatch(size) {
+	if amount == 0 || size <= smallBody && c.priority != admit.Normal {
 		return nil
 	}
 	if err := c.chargeConnection(); err != nil {
@@ -70,26 +59,17 @@ func (c *call) admitBody() error {
 	return c.beginTurn()
 }
 
-// isUpkeepBatch reports whether the request is a small batch of only renewals and releases.
-func (c *call) isUpkeepBatch(size int) bool {
-	if c.route.verb != verb.Batch || size > smallBody {
-		return false
-	}
+// prioritizeBatch gives a small batch the lowest priority of its items.
+func (c *call) prioritizeBatch(size int) {
 	var batch struct{ Commands []struct{ Verb string } }
 	if json.Unmarshal(c.prefetch(size+1), &batch) != nil { // readParams reports the error
-		return false
+		return
 	}
+	c.priority = admit.Keepalive
 	for _, command := range batch.Commands {
-		if v := verb.Lookup(command.Verb); v == nil || !v.Upkeep {
-			return false
-		}
+		c.priority = min(c.priority, admit.PriorityOf(admit.Traits{Verb: verb.Lookup(command.Verb)}))
 	}
-	c.upkeepBatch = true
-	return true
 }
-
-// renewsOrReleases is like route.renewsOrReleases, but includes batches once the body is admitted.
-func (c *call) renewsOrReleases() bool { return c.upkeepBatch || c.route.renewsOrReleases() }
 
 // bodySize returns an upper bound of the bytes that the gateway reads of the request's body.
 func (c *call) bodySize() int {
@@ -122,7 +102,7 @@ func (r failedReader) Read([]byte) (int, error) { return 0, r.err }
 
 func (c *call) reserve(ctx context.Context, amount int, patience time.Duration) error {
 	var ok bool
-	if c.memory, ok = c.g.memory.acquire(ctx, c.route.queueOf(c.tenant), amount, patience); !ok {
+	if c.memory, ok = c.g.limits.Bodies.Acquire(ctx, c.priority.Tenant(c.tenant), amount, patience); !ok {
 		return c.overloaded(errLargeBodies)
 	}
 	return nil
@@ -133,41 +113,37 @@ func (c *call) retainBytes(size int) {
 	if size <= smallBody {
 		size = 0
 	}
-	if c.memory.amount == 0 {
-		c.memory.tenant = c.tenant
+	if !c.memory.Held() {
+		c.memory = c.g.limits.Bodies.Lease(c.tenant)
 	}
-	c.g.memory.resize(&c.memory, size)
+	c.memory.Resize(size)
 }
 
 // beginTurn waits until the tenant may use a CPU for a large body.
 func (c *call) beginTurn() error {
 	var ok bool
-	if c.turn, ok = c.g.turns.acquire(c.ctx, c.route.queueOf(c.tenant), 1, maxBodyWait); !ok {
+	if c.turn, ok = c.g.limits.BodyTurns.Acquire(c.ctx, c.priority.Tenant(c.tenant), 1, maxBodyWait); !ok {
 		return c.overloaded(errLargeBodies)
 	}
 	return nil
 }
 
 // endTurn must precede every wait for the network.
-func (c *call) endTurn() {
-	if c.turn.amount != 0 {
-		c.g.turns.resize(&c.turn, 0)
-	}
-}
+func (c *call) endTurn() { c.turn.Release() }
 
 // admitResponse waits for a turn to encode a large response. Only a read can be rejected, because
 // BUSY means that a request had no effect. A renewal or a release never waits.
 func (c *call) admitResponse(size int) error {
 	c.endTurn()
-	if size <= smallBody || c.renewsOrReleases() {
+	if size <= smallBody || c.priority != admit.Normal {
 		return nil
 	}
 	if c.route.method != get {
 		c.retainBytes(bodyCopies * size)
-		c.turn, _ = c.g.turns.acquire(c.ctx, c.tenant, 1, maxBodyWait)
+		c.turn, _ = c.g.limits.BodyTurns.Acquire(c.ctx, c.tenant, 1, maxBodyWait)
 		return nil
 	}
-	if c.memory.amount == 0 {
+	if !c.memory.Held() {
 		// Waiting would keep the response in memory.
 		if err := c.reserve(c.ctx, bodyCopies*size, 0); err != nil {
 			return err
@@ -179,7 +155,7 @@ func (c *call) admitResponse(size int) error {
 
 // shrinkParams returns the memory of a request that may last long, by dropping its body's padding.
 func (c *call) shrinkParams() {
-	if c.memory.amount == 0 {
+	if !c.memory.Held() {
 		return
 	}
 	size := 0
@@ -198,9 +174,8 @@ func (c *call) shrinkParams() {
 	c.retainBytes(bodyCopies * size)
 }
 
-func (c *call) releaseBudgets() {
-	c.endTurn()
-	c.retainBytes(0)
-	c.g.crowd.resize(&c.place, 0)
-	c.g.payloads.resize(&c.payload, 0)
+func (c *call) releaseLeases() {
+	c.turn.Release()
+	c.memory.Release()
+	c.payload.Release()
 }

@@ -8,11 +8,15 @@ import (
 	"testing"
 )
 
+// maxBodyBytes is the capacity of admit.HTTP.Bodies without a memory limit.
+const maxBodyBytes = 256 << 20
+
 func TestBatchOfRenewalsWaitsForNoMemory(t *testing.T) {
 	t.Parallel()
 	g := New(Config{})
 	defer g.Close()
-	g.memory.resize(&lease{tenant: "a"}, maxBodyBytes)
+	full := g.limits.Bodies.Lease("a")
+	full.Resize(maxBodyBytes)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for body, want := range map[string]error{

@@ -33,10 +33,9 @@ const (
 )
 
 var (
-	errWrongLogin    = errors.New("authentication failed")
-	errTooManyLogins = reject(coorddv1.CodeBusy, "too many distinct logins on this node (limit %d)", maxLogins)
-	errLoginRevoked  = reject(coorddv1.CodeDenied, "the user was removed, or its password was changed")
-	errConnClosed    = reject(coorddv1.CodeNotLeader, "this node lost its NATS connection: retry on another node")
+	errWrongLogin   = errors.New("authentication failed")
+	errLoginRevoked = reject(coorddv1.CodeDenied, "the user was removed, or its password was changed")
+	errConnClosed   = reject(coorddv1.CodeNotLeader, "this node lost its NATS connection: retry on another node")
 )
 
 // loginKey identifies a login without revealing its password.

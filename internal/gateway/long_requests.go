@@ -3,9 +3,12 @@ package gateway
 import (
 	"context"
 	"crypto/sha256"
+	"net/http"
 	"sync"
+	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -63,9 +66,36 @@ func (c *call) beginLong() error {
 	return nil
 }
 
+// countLong gives the request a place among the waits and streams, or cancels its context.
+func (c *call) countLong() bool {
+	op := c.operation
+	if c.slot == nil {
+		c.slot = &admit.Slot{Caller: &c.x.long, Displace: c.displace}
+		if op != nil {
+			c.slot.Connection = &op.long
+		}
+	}
+	if !c.g.limits.Waits.Enter(c.slot, c.tenant) {
+		c.cancel(errDisplaced)
+		return false
+	}
+	if op != nil {
+		op.memory.Release()
+	}
+	return true
+}
+
+func (c *call) displace() {
+	c.cancel(errDisplaced)
+	if c.wait == nil {
+		// Interrupt a stream whose client has stopped reading. Middleware may not support deadlines.
+		_ = http.NewResponseController(c.w).SetWriteDeadline(time.Now().Add(closeTimeout))
+	}
+}
+
 func (c *call) endLong() {
-	if c.counted {
-		c.g.long.leave(c)
+	if c.slot != nil {
+		c.g.limits.Waits.Leave(c.slot)
 	}
 	if c.ctx.Err() != nil && context.Cause(c.ctx) == errDisplaced {
 		c.g.overloaded(c.tenant)

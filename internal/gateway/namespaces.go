@@ -97,7 +97,7 @@ func listNamespaces(c *call) error {
 	}
 	totals := make([]*coorddv1.TotalsReply, len(names))
 	if !access.SomeNames {
-		if health && c.turn.amount == 0 { // scans on this goroutine
+		if health && !c.turn.Held() { // scans on this goroutine
 			if err := c.beginTurn(); err != nil {
 				return err
 			}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/document"
 )
 
@@ -35,13 +36,11 @@ const (
 // so they exclude the administration of the cluster.
 var shareable = []string{"locks", "jobs", "elections", "ids", "sequences", "stale"}
 
-var errOperations = reject(coorddv1.CodeBusy, "too many shared operations on this node: this namespace exceeds its share")
-
 // sharedResponse collects the lines of a request's operations.
 type sharedResponse struct {
 	outer *call
 	wake  chan struct{}
-	long  int // operations in the longPool, whose mutex guards the field
+	long  int // operations in the admit.WaitPool, whose mutex guards the field
 
 	mu      sync.Mutex // held during a write, so a caller that stops reading blocks its operations
 	lines   []byte
@@ -53,7 +52,7 @@ type operation struct {
 	*sharedResponse
 	index, status int
 	header        http.Header
-	memory        lease
+	memory        admit.Lease
 	finished      bool
 }
 
@@ -75,7 +74,7 @@ func runOperations(c *call) error {
 			return reject(coorddv1.CodeTooLarge, "the request has more than %d operations", maxOperations)
 		}
 	}
-	if c.turn.amount == 0 && len(requests) > fewRequests { // a small body can hold many operations
+	if !c.turn.Held() && len(requests) > admit.FewRequests { // a small body can hold many operations
 		if err := c.beginTurn(); err != nil {
 			return err
 		}
@@ -89,7 +88,7 @@ func runOperations(c *call) error {
 			c.g.wg.Go(func() { op.run(inner) })
 		}
 	}
-	c.releaseBudgets()
+	c.releaseLeases()
 	c.w.Header().Set("Content-Type", jsonLines)
 	c.w.Header().Set("X-Accel-Buffering", "no") // nginx would buffer the lines
 	c.wrote = true
@@ -149,8 +148,9 @@ func (op *operation) admit(element []byte) (*call, error) {
 	if !slices.Contains(shareable, c.route.pattern[0]) || c.route.verb != nil && c.route.verb.ForOperators() {
 		return nil, badRequest("%s cannot share a request", c.route)
 	}
+	size := operationBytes + len(element)
 	var ok bool
-	if op.memory, ok = c.g.operations.acquire(c.ctx, c.route.queueOf(outer.tenant), operationBytes+len(element), 0); !ok {
+	if op.memory, ok = c.g.limits.Operations.Acquire(c.ctx, c.priority.Tenant(outer.tenant), size, 0); !ok {
 		return nil, outer.overloaded(errOperations)
 	}
 	return c, nil
@@ -163,7 +163,7 @@ func (op *operation) run(c *call) {
 			writeError(op, reject(coorddv1.CodeOutcomeUnknown, "the operation failed in this node"))
 		}
 		op.writeLine(`"status":200,"body":null`, nil, true) // the end of a stream
-		c.g.operations.resize(&op.memory, 0)
+		op.memory.Release()
 	}()
 	c.handle()
 }

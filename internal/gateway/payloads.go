@@ -3,7 +3,6 @@ package gateway
 import (
 	"bytes"
 
-	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -16,11 +15,8 @@ const (
 	quotesPerKey = 4
 )
 
-var errPayloads = reject(coorddv1.CodeBusy,
-	"too many requests with large metadata or values on this node: this namespace exceeds its share")
-
 // reservePayload reserves the memory of an acquire's metadata and value on a node with a memory limit.
-// A wait keeps them for long, so they must not use the budget of large bodies, which listings need.
+// A wait keeps them for long, so they must not use the memory for large bodies, which listings need.
 // The request is rejected before the expensive decoding.
 func (c *call) reservePayload() error {
 	if c.route.verb != verb.LockTake || c.g.cfg.MemoryLimit == 0 {
@@ -33,7 +29,7 @@ func (c *call) reservePayload() error {
 		return nil
 	}
 	var ok bool
-	if c.payload, ok = c.g.payloads.acquire(c.ctx, c.tenant, amount, 0); !ok {
+	if c.payload, ok = c.g.limits.Payloads.Acquire(c.ctx, c.tenant, amount, 0); !ok {
 		c.params = nil // the rejection is delayed
 		return c.overloaded(errPayloads)
 	}

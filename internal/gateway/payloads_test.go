@@ -27,8 +27,9 @@ func TestTenantsShareTheMemoryForPayloads(t *testing.T) {
 			t.Run(path+"/"+tc.name, func(t *testing.T) {
 				g := New(Config{MemoryLimit: tc.limit})
 				defer g.Close()
-				full := bodyMemory(tc.limit)
-				g.payloads.resize(&lease{tenant: "full"}, full)
+				const full = limit / 16
+				others := g.limits.Payloads.Lease("full")
+				others.Resize(full)
 				r := httptest.NewRequest(tc.method, Base+path, strings.NewReader(tc.body))
 				c := &call{g: g, ctx: t.Context(), tenant: tc.tenant, r: r}
 				testenv.Must(t, c.findRoute())
@@ -38,9 +39,9 @@ func TestTenantsShareTheMemoryForPayloads(t *testing.T) {
 				if err := c.reservePayload(); err != tc.want {
 					t.Errorf("reservePayload returned %v, want %v", err, tc.want)
 				}
-				c.releaseBudgets()
-				if used := g.payloads.usage.Total(); used != full {
-					t.Errorf("the budget has %d bytes in use after the request, want %d", used, full)
+				c.releaseLeases()
+				if used := g.limits.Payloads.Total(); used != full {
+					t.Errorf("the pool has %d bytes in use after the request, want %d", used, full)
 				}
 			})
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -31,16 +32,11 @@ func (c *call) beginRelay() error {
 			c.relay.Prioritize()
 		}
 	}
-	if !c.route.releases() {
+	if c.priority != admit.Release { // a release continues without its caller
 		c.relay.Caller = c.r.Context()
 	}
 	c.ctx = c.options.Init(c.ctx, func(o *callopt.Options) { o.Relay = &c.relay })
 	return nil
-}
-
-// releases reports whether a route frees something, and therefore continues without its caller.
-func (r *route) releases() bool {
-	return r.verb != nil && r.verb.Upkeep && r.verb != verb.SessionKeepalive
 }
 
 // backoff returns the delay before the retry after err. That is usual, unless the rate limit has

@@ -11,13 +11,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/document"
 )
 
 func respond(t *testing.T, cluster string, m proto.Message) []byte {
 	t.Helper()
 	w := httptest.NewRecorder()
-	c := &call{w: w, g: &Gateway{cfg: Config{Cluster: func() string { return cluster }}}}
+	c := &call{w: w, g: &Gateway{cfg: Config{Cluster: func() string { return cluster }}, limits: admit.NewHTTP(0, 0, nil)}}
 	if err := c.respondMessage(m); err != nil || !json.Valid(w.Body.Bytes()) {
 		t.Fatalf("%v: %s", err, w.Body)
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -32,10 +33,11 @@ type route struct {
 
 	passesThrough bool // the route has no fallback for a cluster without its verb
 
-	name    string   // cached result of String
-	pattern []string // path segments
-	once    sync.Once
-	all     map[string]kind // cached result of params
+	priority admit.Priority
+	name     string   // cached result of String
+	pattern  []string // path segments
+	once     sync.Once
+	all      map[string]kind // cached result of params
 }
 
 // inScope reports whether the route has a verb of the given scope.
@@ -181,6 +183,9 @@ func find(method string, u *url.URL) (*route, pathParams, error) {
 func (c *call) findRoute() (err error) {
 	if c.route == nil {
 		c.route, c.segment, err = find(c.r.Method, c.r.URL)
+	}
+	if err == nil {
+		c.priority = c.route.priority
 	}
 	return err
 }

@@ -2,9 +2,11 @@ package gateway
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
@@ -50,6 +52,8 @@ func init() {
 		summary: "Get this OpenAPI description.", public: true, example: object{}})
 	for _, r := range routes {
 		r.name = r.String()
+		forHolders := slices.Contains(r.headers, tokenHeader) || r == operationsRoute
+		r.priority = admit.PriorityOf(admit.Traits{Verb: r.verb, Urgent: forHolders})
 		r.pattern = strings.Split(r.path[1:], "/")
 		if len(r.pattern) > maxSegments {
 			panic("gateway: route " + r.name + " exceeds maxSegments")

@@ -105,22 +105,25 @@ func (f *sessionFeed) push(e *coorddv1.Event) {
 	}
 }
 
-func (f *sessionFeed) drain(to []*coorddv1.Event) []*coorddv1.Event {
-	for range len(f.pushed) {
+func (f *sessionFeed) drain(to []*coorddv1.Event, limit int) []*coorddv1.Event {
+	for range min(len(f.pushed), limit) {
 		to = append(to, <-f.pushed)
 	}
 	return to
 }
 
 func (f *sessionFeed) read(ctx context.Context, _ string, after *position) (update, error) {
-	pushed := f.drain(nil)
-	if f.checked && after != nil && len(pushed) < pushedEvents {
+	overflowed := len(f.pushed) == pushedEvents
+	// The other events stay in the buffer, because no limit covers the memory of this update.
+	pushed := f.drain(nil, eventsPerTurn)
+	if f.checked && after != nil && !overflowed {
 		if got := eventsAfter(after.number, pushed); len(got.events) > 0 && !got.gap {
+			got.more = len(f.pushed) > 0
 			return f.deliver(got), nil
 		}
 	}
 	found, err := f.replica(ctx)
-	pushed = f.drain(pushed)
+	pushed = f.drain(pushed, pushedEvents)
 	switch {
 	case err == nil:
 		return f.complete(after, pushed, found), nil

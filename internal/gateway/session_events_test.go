@@ -71,3 +71,23 @@ func TestSessionFeed(t *testing.T) {
 		}
 	}
 }
+
+// A thousand streams of one busy session must not each keep a copy of its backlog.
+func TestSessionFeedReadsABacklogInSmallUpdates(t *testing.T) {
+	t.Parallel()
+	const backlog = pushedEvents - 1
+	f := &sessionFeed{pushed: make(chan *coorddv1.Event, pushedEvents), checked: true}
+	for seq := range uint64(backlog) {
+		f.push(&coorddv1.Event{EventSeq: seq + 1})
+	}
+	got := update{more: true}
+	for got.more {
+		var err error
+		if got, err = f.read(t.Context(), "", &got.next); err != nil || got.gap || len(got.events) > eventsPerTurn {
+			t.Fatalf("read returned %d events, gap %t and %v, want at most %d events", len(got.events), got.gap, err, eventsPerTurn)
+		}
+	}
+	if got.next.number != backlog {
+		t.Errorf("the updates ended at event %d, want %d", got.next.number, backlog)
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/gateway/hold"
 	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -97,7 +98,7 @@ func resumeSession(c *call) error {
 // node finds the same session and the stored response. Without a key, executeOnce closes the
 // session afterwards.
 func (c *call) executeOnce(key *idempotencyKey, v *verb.Spec, name string, in, out proto.Message) error {
-	if v.Upkeep {
+	if c.priority != admit.Normal {
 		c.ctx = callopt.With(c.ctx, func(o *callopt.Options) { o.Upkeep = true })
 	}
 	open, s := &coorddv1.SessionOpenRequest{Owner: onceOwner}, new(coorddv1.SessionOpenReply)

@@ -23,14 +23,9 @@ const (
 	idInterval = time.Second
 	// listenTimeout is how long NATS has to accept or reject a subscription.
 	listenTimeout = 3 * time.Second
-	// streamReadsPerCPU limits concurrent reads. One transition can signal thousands of streams, whose
-	// goroutines would otherwise all run before another tenant's renewal.
-	streamReadsPerCPU = 4
 	// eventsPerTurn is how many events a stream encodes before it yields the CPU.
 	eventsPerTurn = 16
 )
-
-var errStreamReads = reject(coorddv1.CodeBusy, "too many streams of this namespace are reading on this node")
 
 // feed is the source of a resumable stream. Notifications trigger reads, and each read continues
 // from a position, so no event is duplicated or silently skipped, even across leader changes.
@@ -184,13 +179,13 @@ func (f *streamSender) advance(ctx context.Context) (got update, err error) {
 		}
 	}
 	if f.indexed {
-		turn, ok := f.c.g.reads.acquire(ctx, f.c.tenant, 1, pollInterval)
+		turn, ok := f.c.g.limits.StreamReads.Acquire(ctx, f.c.tenant, 1, pollInterval)
 		if !ok {
 			return got, f.c.overloaded(errStreamReads)
 		}
-		defer f.c.g.reads.resize(&turn, 0)
+		defer turn.Release()
 	} else {
-		f.c.pace(ctx, f.c.tenant) // a blocked read of the replica must not delay the pushed events of other streams
+		f.c.g.limits.Pace(ctx, f.c.tenant) // a blocked read of the replica must not delay the pushed events of other streams
 	}
 	got, err = f.read(ctx, own, f.at)
 	if err == nil && f.lost && f.rewind != nil {
@@ -232,7 +227,7 @@ func (f *streamSender) send(got *update) {
 	}
 	for i, e := range got.events {
 		if i%eventsPerTurn == eventsPerTurn-1 {
-			f.c.pace(f.c.ctx, f.c.tenant)
+			f.c.g.limits.Pace(f.c.ctx, f.c.tenant)
 		}
 		f.lastID = f.id(e.at)
 		f.lastIDAt = time.Now()

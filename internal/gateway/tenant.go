@@ -10,13 +10,13 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/verb"
 )
 
 // A request uses the pools' shares of its namespace, or of one of these tenants.
 const (
-	// unverified is the tenant of a request whose login may lack access to its namespace.
-	unverified = ""
+	unverified = admit.Unverified
 	operators  = "*operators"
 	observers  = "*observers" // reader tokens, and membership streams
 )
@@ -24,7 +24,22 @@ const (
 // maxVerified limits the namespaces that a login remembers having accessed.
 const maxVerified = 1024
 
-var errTooManyConns = reject(coorddv1.CodeBusy, "this namespace exceeds its share of the node's HTTP connections")
+// The rejections by the limits that tenants share.
+var (
+	errOperations    = busy(admit.Operations)
+	errTooManyLogins = busy(admit.Logins)
+	errLargeBodies   = busy(admit.LargeBodies)
+	errTooManyConns  = busy(admit.Connections)
+	errPayloads      = busy(admit.Payloads)
+	errDisplaced     = busy(admit.Waits) // also ends a wait or a stream that has begun
+	errStreamReads   = busy(admit.StreamReads)
+)
+
+func busy(l *admit.Limit) error {
+	e := reject(coorddv1.CodeBusy, "%s", l.Message)
+	e.delayed = l.Delayed
+	return e
+}
 
 // loginTenants caches the namespaces that a login may access.
 type loginTenants struct {
@@ -119,8 +134,8 @@ func (c *call) assignTenant() error {
 }
 
 func (c *call) chargeConnection() error {
-	admit := c.g.cfg.AdmitConnection
-	if admit == nil || c.tenant == unverified || admit(c.r, c.tenant) || c.renewsOrReleases() {
+	assign := c.g.cfg.AdmitConnection
+	if assign == nil || c.tenant == unverified || assign(c.r, c.tenant) || c.priority != admit.Normal {
 		return nil
 	}
 	requestReconnect(c.w)
@@ -143,8 +158,8 @@ func (c *call) verifyTenant() {
 	}
 	t.verified.Store(c.tenant, struct{}{})
 	c.chargeLogin()
-	if admit := c.g.cfg.AdmitConnection; admit != nil {
-		admit(c.r, c.tenant) // too late for a rejection
+	if assign := c.g.cfg.AdmitConnection; assign != nil {
+		assign(c.r, c.tenant) // too late for a rejection
 	}
 }
 
@@ -176,7 +191,7 @@ func (g *Gateway) overloaded(tenant string) {
 const rejectionDelay = time.Second
 
 func (c *call) delayRejection(err error) {
-	if errors.Is(err, errDisplaced) || errors.Is(err, errPayloads) {
+	if e, ok := errors.AsType[*rejection](err); ok && e.delayed {
 		c.sleep(c.g.ctx, rejectionDelay)
 	}
 }

@@ -103,14 +103,14 @@ func TestLargeBodiesWaitOnlyForTheirOwnTenant(t *testing.T) {
 		if err != c.want {
 			t.Errorf("%s of tenant %s returned %v, want %v", c.what, c.user, err, c.want)
 		}
-		admitted.releaseBudgets()
+		admitted.releaseLeases()
 	}
 	granted := make(chan bool)
 	go func() {
-		_, ok := r.g.memory.acquire(t.Context(), "a", listingReserve, testenv.Timeout)
+		_, ok := r.g.limits.Bodies.Acquire(t.Context(), "a", listingReserve, testenv.Timeout)
 		granted <- ok
 	}()
-	unread.releaseBudgets()
+	unread.releaseLeases()
 	if !<-granted {
 		t.Error("acquire failed after another request had ended, want success")
 	}

@@ -3,10 +3,8 @@ package service
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -18,9 +16,6 @@ import (
 )
 
 const (
-	// adminCalls limits the number of admin requests in flight. Further requests are rejected with
-	// BUSY.
-	adminCalls = 16
 	// changeTimeout limits how long a membership change waits to commit.
 	changeTimeout = 10 * time.Second
 	// changePollInterval is how often a membership change is polled for completion.
@@ -50,46 +45,17 @@ func bindAdmin[Req proto.Message](v *verb.Spec, timeout time.Duration, enabled f
 		}}
 }
 
-// handleAdmin returns the handler for an admin verb.
-func (r *leadership) handleAdmin(v *verb.Spec, admin *adminHandler) receiver {
-	s := r.s
-	return func(msg *nats.Msg, _ int) {
-		c := s.newCall(v, msg)
-		m := v.NewRequest()
-		c.Message = m
-		bad := s.checkBody(msg.Data)
-		if bad == nil {
-			bad = document.Decode(msg.Data, m)
-		}
-		if bad == nil {
-			bad = handler.CheckCluster(s.handlerNode(), m)
-		}
-		if bad != nil {
-			s.responder.reject(c, bad)
-			return
-		}
-		if s.admins.Add(1) > adminCalls {
-			s.admins.Add(-1)
-			r.rejectBusy(c, fmt.Sprintf("leader %s already has %d admin requests in flight", s.cfg.Name, adminCalls))
-			return
-		}
-		if r.ctx.Err() != nil { // a deposed leader does not respond
-			s.admins.Add(-1)
-			s.responder.drop(c)
-			return
-		}
-		s.wg.Go(func() {
-			defer s.admins.Add(-1)
-			ctx, cancel := context.WithTimeout(s.ctx, admin.timeout)
-			defer cancel()
-			s.runAudited(c, func() { c.Response, c.failed = admin.run(ctx, r, m) })
-			if c.Response == nil && c.failed == nil {
-				s.responder.drop(c)
-				return
-			}
-			s.responder.respond(c)
-		})
+// runAdmin executes an admin call and responds to it.
+func (r *leadership) runAdmin(c *call) {
+	s, admin := r.s, adminHandlers[c.Verb]
+	ctx, cancel := context.WithTimeout(s.ctx, admin.timeout)
+	defer cancel()
+	s.runAudited(c, func() { c.Response, c.failed = admin.run(ctx, r, c.Message) })
+	if c.Response == nil && c.failed == nil {
+		s.responder.drop(c)
+		return
 	}
+	s.responder.respond(c)
 }
 
 // adminError converts a node error to an API error. It returns nil if the request should be left to

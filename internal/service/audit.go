@@ -69,21 +69,17 @@ func inboxUser(reply string) string {
 	return token
 }
 
-// checkUserSubject wraps the receiver of an operator verb. A client falls back to the operator
-// subject after DENIED. Without a subscription, a wildcard subscriber would make the client time out.
-func (s *Service) checkUserSubject(v *verb.Spec, next receiver) receiver {
-	if s.cfg.UserSubjects != UserSubjectsRejected {
-		return next
+// checkUserSubject reports whether an operator's request may use its subject, and rejects it
+// otherwise. The client then falls back to the operator subject. Without a subscription, a wildcard
+// subscriber would make the client time out.
+func (s *Service) checkUserSubject(v *verb.Spec, msg *nats.Msg) bool {
+	token, subject := verb.SplitUserSubject(s.trimPrefix(msg.Subject))
+	if token == "" || s.cfg.UserSubjects != UserSubjectsRejected {
+		return true
 	}
-	return func(msg *nats.Msg, behind int) {
-		token, subject := verb.SplitUserSubject(s.trimPrefix(msg.Subject))
-		if token == "" {
-			next(msg, behind)
-			return
-		}
-		s.responder.publishError(s.newCall(v, msg), handler.Errorf(coorddv1.CodeDenied,
-			"user subjects require --nats-verified-users; send the request to %s", s.addPrefix(subject)))
-	}
+	s.responder.publishError(s.newCall(nil, &message{msg: msg, verb: v}), handler.Errorf(coorddv1.CodeDenied,
+		"user subjects require --nats-verified-users; send the request to %s", s.addPrefix(subject)))
+	return false
 }
 
 // auditRequested records the audited commands of a call before their execution.

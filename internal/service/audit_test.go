@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/coordd/coordd/internal/audit"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -85,9 +86,9 @@ func TestAuditIgnoresRetriesDuringSlowSnapshot(t *testing.T) {
 		check(t, b.Conn.Publish("coord.admin.v1.snapshot.save", []byte(`{"snapshot":"a"}`)))
 	}
 	lines.expect(t, "requested")
-	testenv.Eventually(t, "the retries to arrive", func() bool { return b.s.admins.Load() == 3 })
+	testenv.Eventually(t, "the retries to arrive", func() bool { return b.s.admission.InFlight(verb.Admin) == 3 })
 	finish()
-	testenv.Eventually(t, "the requests to end", func() bool { return b.s.admins.Load() == 0 })
+	testenv.Eventually(t, "the requests to end", func() bool { return b.s.admission.InFlight(verb.Admin) == 0 })
 	lines.expect(t, "result=OK index=7")
 	log.Close(testenv.Timeout)
 	if len(lines) > 0 {

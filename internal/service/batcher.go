@@ -8,6 +8,7 @@ import (
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit/backlog"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/service/handler"
@@ -15,7 +16,7 @@ import (
 	"github.com/coordd/coordd/pkg/raft/node"
 )
 
-// batcher proposes queued calls as log entries. The gates decide when a call may be
+// batcher proposes queued calls as log entries. The work queues decide when a call may be
 // proposed, and policy.Batcher decides which calls share an entry.
 type batcher struct {
 	r *leadership
@@ -24,11 +25,11 @@ type batcher struct {
 	scratch   []byte // encoding buffer of the current proposer
 
 	mu       sync.Mutex
-	gates    gates
+	work     [handler.Command + 1]backlog.WorkQueue[*call]
 	policy   policy.Batcher[*call]
 	beat     policy.Beat
 	closed   bool
-	renewing map[uint64]int // keepalive calls at or inside the gate, by their first session
+	renewing map[uint64]int // keepalive calls in the work queue, by their first session
 	timer    *time.Timer
 	armed    time.Duration // when the timer fires
 
@@ -42,22 +43,22 @@ func newBatcher(r *leadership) *batcher {
 // put queues a call and proposes whatever is ready on the caller's goroutine. Waking another
 // goroutine for each request would cost more than the proposal itself.
 func (b *batcher) put(c *call) bool {
-	urgent := c.Keepalive && b.r.s.isUrgent(c)
-	now := c.arrived.Sub(b.r.s.started)
+	urgent := c.isKeepalive() && b.r.s.isUrgent(c)
+	now := c.ticket.Arrived.Sub(b.r.s.started)
 	b.mu.Lock()
 	if b.closed {
 		b.mu.Unlock()
 		return false
 	}
-	c.gate = b
+	c.queue = b
 	b.addRenewalLocked(c)
-	onBeat := c.Keepalive && policy.HasBeat(b.r.s.cfg.Timing.KeepaliveWindow)
+	onBeat := c.isKeepalive() && policy.HasBeat(b.r.s.cfg.Timing.KeepaliveWindow)
 	if onBeat {
 		c.RenewOffset = b.beat.Invite(now, len(c.Commands))
 	}
 	var overdue []*call
-	if b.gateOf(c).Put(c, now) {
-		b.policy.Put(c, c.Keepalive)
+	if b.queueOf(c).Put(c, now) {
+		b.policy.Put(c, c.isKeepalive())
 		if onBeat {
 			b.policy.Gather(now)
 		}
@@ -68,18 +69,20 @@ func (b *batcher) put(c *call) bool {
 		b.policy.Expedite()
 	}
 	b.mu.Unlock()
-	b.r.shedCalls(overdue)
+	b.r.s.shedOverdue(overdue)
 	b.proposeAll()
 	return true
 }
 
-// gateOf returns the gate of a call. Batches with reads keep their order among the other commands.
-func (b *batcher) gateOf(c *call) *policy.Gate[*call] { return &b.gates[min(c.class, handler.Command)] }
+// queueOf returns the queue of a call. Batches with reads keep their order among the other commands.
+func (b *batcher) queueOf(c *call) *backlog.WorkQueue[*call] {
+	return &b.work[min(c.class, handler.Command)]
+}
 
 // addRenewalLocked gives repeated keepalives a queue of their own, so that a session that floods the
 // leader with them does not delay the other sessions of its namespace.
 func (b *batcher) addRenewalLocked(c *call) {
-	if !c.Keepalive {
+	if !c.isKeepalive() {
 		return
 	}
 	c.renews = c.Commands[0].Session
@@ -90,7 +93,7 @@ func (b *batcher) addRenewalLocked(c *call) {
 }
 
 func (b *batcher) removeRenewalLocked(c *call) {
-	if !c.Keepalive {
+	if !c.isKeepalive() {
 		return
 	}
 	b.renewing[c.renews]--
@@ -99,33 +102,32 @@ func (b *batcher) removeRenewalLocked(c *call) {
 	}
 }
 
-// leave implements gate.
+// leave implements workQueue.
 func (b *batcher) leave(c *call) {
 	b.mu.Lock()
-	b.gateOf(c).Done(c)
+	b.queueOf(c).Done(c)
 	b.removeRenewalLocked(c)
 	queued, overdue := b.advanceLocked(c, time.Since(b.r.s.started))
 	b.mu.Unlock()
-	b.r.shedCalls(overdue)
+	b.r.s.shedOverdue(overdue)
 	if queued {
 		notify(b.signal)
 	}
 }
 
-// advanceLocked queues the calls that wait at the same gate as c, and may enter it.
+// advanceLocked queues the calls that wait in the same work queue as c, and may start.
 func (b *batcher) advanceLocked(c *call, now time.Duration) (queued bool, overdue []*call) {
-	entered, overdue := b.gateOf(c).Advance(c.cost.Tenant, now)
-	for _, next := range entered {
-		b.policy.Put(next, next.Keepalive)
-		if next.Keepalive { // has waited long enough
+	started, overdue := b.queueOf(c).Advance(c.cost.Tenant, now)
+	for _, next := range started {
+		b.policy.Put(next, next.isKeepalive())
+		if next.isKeepalive() { // has waited long enough
 			b.policy.Expedite()
 		}
 	}
 	for _, late := range overdue {
-		late.gate = nil
 		b.removeRenewalLocked(late)
 	}
-	return len(entered) > 0, overdue
+	return len(started) > 0, overdue
 }
 
 // close stops the batcher and returns the calls that were never proposed.
@@ -134,11 +136,11 @@ func (b *batcher) close() []*call {
 	defer b.mu.Unlock()
 	b.closed = true
 	var waiting []*call
-	for i := range b.gates {
-		waiting = append(waiting, b.gates[i].Drain()...)
+	for i := range b.work {
+		waiting = append(waiting, b.work[i].Drain()...)
 	}
 	for _, c := range waiting {
-		c.gate = nil
+		c.queue = nil
 	}
 	return append(b.policy.Close(), waiting...)
 }

@@ -43,7 +43,7 @@ func TestBatcherMergesQueuedCalls(t *testing.T) {
 	if sizes := b.node.entries()[before:]; len(sizes) != 3 || sizes[2] != more {
 		t.Errorf("entries of %v commands", sizes)
 	}
-	testenv.Eventually(t, "nothing outstanding", func() bool { return b.s.responder.outstanding.total() == 0 })
+	testenv.Eventually(t, "nothing outstanding", func() bool { return b.inFlight() == 0 })
 }
 
 // The log retains an entry's data, so the data must not be oversized or share a buffer.
@@ -106,7 +106,7 @@ func TestBusyRequiresLeaderLease(t *testing.T) {
 	for range 3 {
 		b.send(inbox, "session.open", `{}`)
 	}
-	testenv.Eventually(t, "a full house", func() bool { return b.s.responder.outstanding.total() == 3 })
+	testenv.Eventually(t, "a full house", func() bool { return b.inFlight() == 3 })
 	if o := b.request("session.open", `{}`); o.Code() != "BUSY" || o.Object("error")["retryable"] != true {
 		t.Errorf("%v", o)
 	}
@@ -148,7 +148,7 @@ func TestProposalRejections(t *testing.T) {
 		if tc.code == "" {
 			// Ensures that the previous request was admitted.
 			b.request("session.open", `{"ttl":"0s"}`)
-			testenv.Eventually(t, "silence", func() bool { return b.s.responder.outstanding.total() == 0 })
+			testenv.Eventually(t, "silence", func() bool { return b.inFlight() == 0 })
 			b.silent(sub, fmt.Sprintf("after %v, lease %v", tc.err, tc.lease))
 			continue
 		}
@@ -175,7 +175,7 @@ func TestLeaseOfLaterTermAllowsNoRejection(t *testing.T) {
 	b.node.waiting = nil
 	b.node.in.Unlock()
 	proposal.done(node.Result{}, raft.ErrBusy)
-	testenv.Eventually(t, "the end of the call", func() bool { return b.s.responder.outstanding.total() == 0 })
+	testenv.Eventually(t, "the end of the call", func() bool { return b.inFlight() == 0 })
 	check(t, errors.Join(b.s.Conn().FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout)))
 	b.silent(sub, "to a request of an earlier term")
 }
@@ -192,7 +192,7 @@ func TestLeaderStopsRespondingWhenDeposed(t *testing.T) {
 	for range 3 {
 		b.send(inbox, "session.open", `{}`)
 	}
-	testenv.Eventually(t, "the calls", func() bool { return b.s.responder.outstanding.total() == 4 })
+	testenv.Eventually(t, "the calls", func() bool { return b.inFlight() == 4 })
 	b.queued("session.open")
 	b.node.depose(errors.New("another leads"))
 	testenv.Eventually(t, "the end", func() bool { return b.s.leadership.Load() == nil })
@@ -204,7 +204,7 @@ func TestLeaderStopsRespondingWhenDeposed(t *testing.T) {
 	// All responses have now arrived.
 	check(t, errors.Join(b.s.Conn().FlushTimeout(testenv.Timeout), b.Conn.FlushTimeout(testenv.Timeout)))
 	// The entry in flight completes or fails later.
-	if n := b.s.responder.outstanding.total(); n != 1 {
+	if n := b.inFlight(); n != 1 {
 		t.Errorf("%d calls are still counted", n)
 	}
 	b.silent(sub, "of a deposed leader")
@@ -223,43 +223,6 @@ func TestDuplicatesAreCounted(t *testing.T) {
 	}
 }
 
-func TestRateLimit(t *testing.T) {
-	t.Parallel()
-	l := newRateLimiter(2)
-	now := time.Unix(0, 0)
-	ok := func(ns string) bool { return l.charge(ns, 1, newRequest, now) == 0 }
-	for i, want := range []bool{true, true, false} {
-		if ok("a") != want {
-			t.Errorf("request %d: a burst of one second's worth is allowed", i)
-		}
-	}
-	if !ok("b") {
-		t.Error("one namespace consumed another's tokens")
-	}
-	now = now.Add(500 * time.Millisecond)
-	for i, want := range []bool{true, false} {
-		if ok("a") != want {
-			t.Errorf("request %d after half a second", i)
-		}
-	}
-	now = now.Add(time.Hour)
-	for i := range maxBuckets + 10 {
-		if !ok(fmt.Sprint("ns", i)) {
-			now = now.Add(time.Hour) // all buckets refill and can be evicted
-			if !ok(fmt.Sprint("ns", i)) {
-				t.Fatalf("no room at %d", i)
-			}
-		}
-	}
-	if len(l.buckets) > maxBuckets {
-		t.Errorf("%d namespaces are remembered", len(l.buckets))
-	}
-	free := &Service{rate: newRateLimiter(0)}
-	if busy := free.checkRate(new(call)); busy != nil || len(free.rate.buckets) != 0 {
-		t.Errorf("checkRate without a limit returned %v and left %d buckets, want neither", busy, len(free.rate.buckets))
-	}
-}
-
 // A command that some member does not support is not written to the log, but the rest of its entry
 // is.
 func TestCommandsRequireSupportOfAllMembers(t *testing.T) {
@@ -271,10 +234,10 @@ func TestCommandsRequireSupportOfAllMembers(t *testing.T) {
 	old, first := b.Inbox()
 	newer, second := b.Inbox()
 	b.send(first, "session.open", `{}`)
-	testenv.Eventually(t, "an entry to be in flight", func() bool { return b.s.responder.outstanding.total() == 1 && len(b.node.entries()) > 0 })
+	testenv.Eventually(t, "an entry to be in flight", func() bool { return b.inFlight() == 1 && len(b.node.entries()) > 0 })
 	b.send(first, "lock.acquire.a", `{`+s+`,"seq":1,"ack":1}`)
 	b.send(second, "lock.acquire.b", `{`+s+`,"seq":2,"ack":1,"mode":"SHARED"}`)
-	testenv.Eventually(t, "both to wait", func() bool { return b.s.responder.outstanding.total() == 3 })
+	testenv.Eventually(t, "both to wait", func() bool { return b.inFlight() == 3 })
 	b.node.resume()
 	for range 2 {
 		b.Next(old).Coded(t, "")

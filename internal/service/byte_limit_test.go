@@ -7,44 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
-
-func TestByteLimitAcrossNamespaces(t *testing.T) {
-	t.Parallel()
-	var l byteLimiter
-	var calls []*call
-	for _, step := range []struct {
-		namespace   string
-		size, extra int
-		want        bool
-	}{
-		{"a", namespaceBytesInFlight, 0, true},
-		{"a", 1024, 0, false},
-		{"a", smallRequestBytes, 0, true},
-		{"a", 1024, 1024, true},
-		{"a", 1024, 1024, false},
-		{"b", 1024, 0, true},
-		{"b", 1024, 0, true},
-		{"c", totalBytesInFlight, 0, true},
-		{"b", 1024, 0, true}, // within its share
-		{"c", 1024, 0, false},
-		{"d", 1024, 0, true},
-	} {
-		c := &call{Request: handler.Request{Namespace: step.namespace}}
-		calls = append(calls, c)
-		if got := l.acquire(c, step.size, step.extra); got != step.want {
-			t.Errorf("acquire %d (%+v) returned %v, want %v", len(calls), step, got, step.want)
-		}
-	}
-	for _, c := range calls {
-		l.release(c)
-	}
-	if l.pool.Total() != 0 {
-		t.Errorf("release left %d bytes, want none", l.pool.Total())
-	}
-}
 
 func TestStalledLeaderBoundsResentBatches(t *testing.T) {
 	t.Parallel()
@@ -62,7 +26,7 @@ func TestStalledLeaderBoundsResentBatches(t *testing.T) {
 
 	b.node.held.Store(true)
 	_, ignored := b.Inbox()
-	for range namespaceBytesInFlight / len(batch) {
+	for range (8 << 20) / len(batch) { // the limit per namespace
 		b.send(ignored, "batch", batch)
 		b.queued("batch")
 	}
@@ -78,6 +42,6 @@ func TestStalledLeaderBoundsResentBatches(t *testing.T) {
 	if results := response.List("results"); len(results) < 2 || results[0].Code() != "" || results[1].Code() != "BUSY" {
 		t.Errorf("a mixed batch returned %v, want a release followed by BUSY", response)
 	}
-	testenv.Eventually(t, "all responses", func() bool { return b.s.responder.outstanding.total() == 0 })
+	testenv.Eventually(t, "all responses", func() bool { return b.inFlight() == 0 })
 	b.request("batch", batch).List("results")[0].Coded(t, "")
 }

@@ -35,7 +35,7 @@ func (s *Service) openConns() error {
 		s.conns[i] = s.nc
 	}
 	for i := connInternal; i < connCount && s.cfg.Connect != nil; i++ {
-		filter := s.clients.shouldDrop
+		filter := s.admission.ShouldDrop
 		if i == connInternal {
 			filter = nil
 		}
@@ -59,31 +59,21 @@ func (l *connections) close(except *nats.Conn) {
 	}
 }
 
-// pendingKeepalives is the queue capacity for keepalives. After an outage, all sessions renew at
-// the same time.
-const pendingKeepalives = 64 << 10
-
-// queueCapacity returns the number of messages of a client verb that may wait for its handler.
-func queueCapacity(v *verb.Spec) int {
-	if v == verb.SessionKeepalive {
-		return pendingKeepalives
-	}
-	return pendingMessages
-}
-
-// forVerb returns the connection on which a client verb is subscribed.
-func (l *connections) forVerb(v *verb.Spec) *peers.Conn {
+// connOf returns the index of the connection on which a verb is subscribed.
+func connOf(v *verb.Spec) int {
 	switch {
+	case v.ForOperators():
+		return connInternal
 	case v == verb.SessionOpen:
-		return l[connCommands]
+		return connCommands
 	case v == verb.Batch:
-		return l[connBatches]
+		return connBatches
 	case v.Session == verb.Controls:
-		return l[connFirst]
+		return connFirst
 	case v.Access == verb.Read:
-		return l[connReads]
+		return connReads
 	case strings.HasPrefix(v.Name, "id."), strings.HasPrefix(v.Name, "worker."), v == verb.TSWindow:
-		return l[connIDs]
+		return connIDs
 	}
-	return l[connCommands]
+	return connCommands
 }

@@ -1,8 +1,8 @@
 // Package service is the NATS request pipeline of a node: admit, batch, propose, reply.
 //
 // A request arrives through subscriptions.go, which derives its subjects from package verb. It
-// waits for its turn in intake.go, package handler decodes it, and it passes the limits in
-// admission.go. Reads wait in read_gate.go. batcher.go combines commands into log entries, fsm.go
+// waits for its turn in intake.go. admission.go has package handler decode it, and package admit
+// apply the limits. Reads wait in read_queue.go. batcher.go combines commands into log entries, fsm.go
 // applies them, and responder.go publishes the responses. leader*.go start, end and transfer
 // leadership. Package policy makes the decisions that are shared with the simulator. Package peers
 // probes the other members and holds the subscriptions; Service embeds its Monitor.

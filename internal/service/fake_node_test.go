@@ -13,6 +13,7 @@ import (
 
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/raft/versioncheck"
 	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -264,6 +265,9 @@ func startBench(t testing.TB, l Limits, tm Timing, tunes ...func(*fakeNode, *Con
 	})
 	return b
 }
+
+// inFlight returns the number of requests that the leader has admitted and not completed.
+func (b *bench) inFlight() int { return b.s.admission.InFlight(verb.Client) }
 
 // send publishes a request with inbox as its reply subject.
 func (b *bench) send(inbox, subject, body string) {

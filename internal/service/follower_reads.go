@@ -9,14 +9,12 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/service/policy"
 )
-
-// anyVerbs are the reads that any node can serve, including followers.
-var anyVerbs = verb.In(verb.AnyNode, verb.Stale)
 
 // readersGroup is the queue group that an external NATS server uses to pick a node. An embedded
 // server sees only its local node.
@@ -29,7 +27,6 @@ type followerReader struct {
 	s *Service
 	// Maximum time since the leader's last message, and maximum wait for a barrier.
 	timeout time.Duration
-	queues  []chan *nats.Msg
 	signal  chan struct{}
 
 	mu      sync.Mutex
@@ -41,24 +38,14 @@ func newFollowerReader(s *Service) *followerReader {
 	return &followerReader{s: s, timeout: s.cfg.ElectionTimeoutMax, signal: make(chan struct{}, 1)}
 }
 
-// subscriptions creates the queues of the reads.
 func (r *followerReader) subscriptions() (subs []*peers.Subscription) {
-	for _, v := range anyVerbs {
-		queue := make(chan *nats.Msg, pendingMessages)
-		r.queues = append(r.queues, queue)
-		on := []string{r.s.addPrefix(subjects.Client("*", v.Name, ""))}
-		if v.Named {
-			on = append(on, on[0]+".>")
-		}
-		group := readersGroup
-		if v.Scope == verb.Stale {
-			// Every node responds, and the client uses the first response. In a queue group, NATS
-			// could route requests to stalled members.
-			group = ""
-		}
-		for _, subject := range on {
-			subs = append(subs, &peers.Subscription{Conn: r.s.conns[connReads], Subject: subject, Group: group, Queue: queue})
-		}
+	for _, v := range verb.In(verb.AnyNode) {
+		subs = append(subs, r.s.subscriptionsOf(v, readersGroup)...)
+	}
+	// Every node responds, and the client uses the first response. In a queue group, NATS could route
+	// requests to stalled members.
+	for _, v := range verb.In(verb.Stale) {
+		subs = append(subs, r.s.subscriptionsOf(v, "")...)
 	}
 	return subs
 }
@@ -67,17 +54,8 @@ func (r *followerReader) subscriptions() (subs []*peers.Subscription) {
 func (r *followerReader) start() (stop func()) {
 	var wg sync.WaitGroup
 	done := make(chan struct{})
-	for i, v := range anyVerbs {
-		in := intake{s: r.s, verb: v, queue: r.queues[i]}
-		in.handle = func(msg *nats.Msg, behind int) { r.handle(v, msg, behind) }
-		in.shed = func(msg *nats.Msg) {
-			if c := r.newCall(v, msg, 0); c != nil {
-				c.Namespace = r.s.namespaceOf(msg)
-				r.s.responder.reject(c, r.overloaded(c))
-			}
-		}
-		wg.Go(func() { in.run(done, func() bool { return true }) })
-	}
+	in := &intake{s: r.s, role: r, queue: r.s.queues[queueOf(verb.AnyLockGet)]}
+	wg.Go(func() { in.run(done) })
 	wg.Go(func() { r.run(done) })
 	return func() {
 		close(done)
@@ -92,91 +70,45 @@ func (r *followerReader) start() (stop func()) {
 	}
 }
 
-// newCall returns nil if it has dropped the message, or rejected it because of the client's limit.
-func (r *followerReader) newCall(v *verb.Spec, msg *nats.Msg, behind int) *call {
-	s := r.s
-	if v.Scope == verb.Stale && s.WithholdsReads() {
-		return nil // an error could overtake the responses of the other members
-	}
-	x, ok := s.clients.acquire(msg.Reply)
-	ok = ok && !(behind > backlogThreshold && x.recordBacklog(time.Now()))
-	if !ok && !s.shouldReportLimit(x, msg) {
-		return nil
-	}
-	c := s.newCall(v, msg)
-	c.client = x
-	if !ok {
-		s.responder.reject(c, handler.Errorf(coorddv1.CodeBusy, "%s", clientLimitMessage))
-		return nil
-	}
-	return c
+// accepts implements role. An error from a node that withholds its state could overtake the responses
+// of the other members.
+func (r *followerReader) accepts(v *verb.Spec, _ *nats.Msg) bool {
+	return v.Scope != verb.Stale || !r.s.WithholdsReads()
 }
 
-// handle decodes, validates and queues a read without blocking.
-func (r *followerReader) handle(v *verb.Spec, msg *nats.Msg, behind int) {
-	s := r.s
-	c := r.newCall(v, msg, behind)
-	if c == nil {
-		return
-	}
-	switch bad := s.parseRequest(c, msg, parseSubject); {
-	case v.Scope == verb.AnyNode && bad.GetCode() == coorddv1.CodeWrongCluster && s.Cluster() == "":
+// decode implements role.
+func (r *followerReader) decode(c *call, msg *nats.Msg) *coorddv1.Error {
+	bad := r.s.decode(c, msg)
+	switch {
+	case c.Verb.Scope == verb.AnyNode && bad.GetCode() == coorddv1.CodeWrongCluster && r.s.Cluster() == "":
 		// A node that does not know its cluster ID yet cannot validate the ID in the request.
-		s.responder.reject(c, r.errorFor(policy.ReadRecovering))
-	case bad != nil:
-		s.responder.reject(c, bad)
-	case v.Scope == verb.Stale && c.MinIndex() != 0:
-		s.responder.reject(c,
-			handler.BadRequest("min_index is not supported for stale reads; use any.lock.get or any.lock.list"))
-	default:
-		r.admit(c)
+		return r.errorFor(policy.ReadRecovering)
+	case bad == nil && c.Verb.Scope == verb.Stale && c.MinIndex() != 0:
+		return handler.BadRequest("min_index is not supported for stale reads; use any.lock.get or any.lock.list")
 	}
+	return bad
 }
 
-// admit counts a read as in flight, or rejects a read that would exceed a limit.
-func (r *followerReader) admit(c *call) {
-	s := r.s
-	if busy := s.checkRate(c); busy != nil {
-		s.responder.reject(c, busy)
-		return
-	}
-	c.classify()
-	c.counted = s.responder.inFlight(c).acquire(c.tenant(), 1)
-	if !c.counted || !s.responder.bytes.acquire(c, c.bodyBytes, 0) {
-		s.responder.reject(c, r.overloaded(c))
-		return
-	}
-	s.readGate.put(c, r)
-}
+// execute implements role.
+func (r *followerReader) execute(c *call) { r.s.reads.put(c) }
 
-// overloaded counts a read that exceeds the share of its namespace, and returns the error.
-func (r *followerReader) overloaded(c *call) *coorddv1.Error {
-	r.s.sm.namespaces.Overloaded(c.Namespace)
-	return r.busy(c, "has too many reads of namespace "+c.Namespace+" in flight")
-}
-
-func (r *followerReader) busy(c *call, reason string) *coorddv1.Error {
-	if c.Verb.Scope == verb.Stale {
-		return handler.Errorf(coorddv1.CodeBusy, "node %s %s", r.s.cfg.Name, reason)
+// shed implements role. It does not delay the rejection, because another node may serve the read.
+func (r *followerReader) shed(c *call, rejection *admit.Rejection) {
+	if rejection.Delayed && c.Verb.Scope == verb.AnyNode {
+		r.redirect(rejection.Err)
 	}
-	return r.redirectError(coorddv1.CodeBusy, reason)
-}
-
-// shedCalls implements reader.
-func (r *followerReader) shedCalls(calls []*call) {
-	for _, c := range calls {
-		r.s.responder.reject(c, r.overloaded(c))
-	}
+	r.s.responder.reject(c, rejection.Err)
 }
 
 // serve executes a read on the applied state.
 func (r *followerReader) serve(c *call) {
 	if !r.s.node.Inspect(func(uint64) { r.s.executeRead(c) }) {
-		r.s.responder.reject(c, r.busy(c, "has too many reads in flight or is shutting down"))
+		busy := handler.Errorf(coorddv1.CodeBusy, "node %s has too many reads in flight or is shutting down", r.s.cfg.Name)
+		r.shed(c, &admit.Rejection{Limit: admit.Requests, Err: busy})
 	}
 }
 
-// startRead implements reader.
+// startRead implements role.
 func (r *followerReader) startRead(c *call) {
 	s := r.s
 	if c.Verb.Scope == verb.Stale {
@@ -286,8 +218,11 @@ func (r *followerReader) errorFor(decision policy.ReadDecision) *coorddv1.Error 
 }
 
 func (r *followerReader) redirectError(code, reason string) *coorddv1.Error {
-	e := handler.Errorf(code, "node %s %s; retry on the leader by omitting %q before the verb",
-		r.s.cfg.Name, reason, subjects.AnyNode)
+	return r.redirect(handler.Errorf(code, "node %s %s", r.s.cfg.Name, reason))
+}
+
+func (r *followerReader) redirect(e *coorddv1.Error) *coorddv1.Error {
+	e.Message += fmt.Sprintf("; retry on the leader by omitting %q before the verb", subjects.AnyNode)
 	e.Leader = r.s.node.Status().LeaderName
 	return e
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/policy"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/node"
@@ -78,7 +79,7 @@ func TestReadsAreBoundedBehindStalledBarrier(t *testing.T) {
 	for range 3 {
 		b.request("any.lock.get.x", `{}`).Coded(t, "BUSY")
 	}
-	if left := b.s.responder.anyNode.total(); left != 0 || len(n.barriers) > 1 {
+	if left := b.s.admission.InFlight(verb.AnyNode); left != 0 || len(n.barriers) > 1 {
 		t.Errorf("%d reads and %d barriers are in flight", left, len(n.barriers))
 	}
 }

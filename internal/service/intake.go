@@ -7,16 +7,13 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/admit"
+	"github.com/coordd/coordd/internal/admit/backlog"
 	"github.com/coordd/coordd/internal/base/fair"
 	"github.com/coordd/coordd/internal/protocol/verb"
-	"github.com/coordd/coordd/internal/service/handler"
-	"github.com/coordd/coordd/internal/service/policy"
 )
 
 const (
-	// undecodedBytes limits the messages that wait for all intakes. Keepalives have a separate limit
-	// of the same size.
-	undecodedBytes = 16 << 20
 	// messageBytes is the memory of a message apart from its subjects and its body.
 	messageBytes = 192
 	// An intake handles a small message at once while fewer than shortBacklog others wait.
@@ -25,140 +22,128 @@ const (
 	shedAllowance = 100 * time.Millisecond
 )
 
-// receiver handles one message; behind is the number of messages that its tenant has queued after
-// it.
-type receiver func(msg *nats.Msg, behind int)
+// message is a request that is not decoded yet.
+type message struct {
+	msg      *nats.Msg
+	verb     *verb.Spec
+	tenant   string // the namespace; "" if it is invalid, and for operators
+	priority admit.Priority
+	behind   int  // the number of messages that wait after this one in its flow
+	shed     bool // reject the message without decoding it
+}
 
-// intake passes the messages of one verb to their receiver. During a backlog, namespaces take turns
-// by the time that their messages take to decode.
+func (s *Service) newMessage(v *verb.Spec, msg *nats.Msg) message {
+	m := message{msg: msg, verb: v, priority: admit.PriorityOf(admit.Traits{Verb: v, Body: msg.Data})}
+	rest, isClient := strings.CutPrefix(s.trimPrefix(msg.Subject), subjects.ClientPrefix)
+	if ns, _, _ := strings.Cut(rest, "."); isClient && subjects.CheckNamespace(ns) == nil {
+		m.tenant = ns
+	}
+	return m
+}
+
+// intake handles the messages of one queue. During a backlog, flows take turns by the time that their
+// messages take to decode.
 type intake struct {
-	s      *Service
-	verb   *verb.Spec
-	queue  chan *nats.Msg
-	handle receiver
-	shed   func(*nats.Msg) // rejects a message without decoding it; if nil, the order is that of queue
+	s     *Service
+	role  role
+	queue chan *nats.Msg
 
-	backlog fair.Queue[intakeKey, undecoded]
-	waiting int // messages in backlog
+	flows   fair.Queue[intakeFlow, waitingMessage]
+	waiting int // messages in flows
 	// shedExcess is the time spent on rejections minus that on other messages. Rejecting a small
 	// request costs as much as handling it, so a flood could otherwise leave time for nothing else.
 	shedExcess time.Duration
-	yield      yielder
 }
 
-// intakeKey separates the batches that renew sessions from a namespace's other batches.
-type intakeKey struct {
-	namespace string
-	renews    bool
+// intakeFlow identifies the messages that stay in order. Batches with keepalives overtake the others.
+type intakeFlow struct {
+	tenant    string
+	verb      *verb.Spec
+	keepalive bool
 }
 
-type undecoded struct {
-	msg   *nats.Msg
-	since time.Time
+type waitingMessage struct {
+	message
+	since  time.Time
+	memory admit.Lease
 }
 
-// run handles messages until done is closed. It then handles the remaining ones while wanted returns
-// true.
-func (in *intake) run(done <-chan struct{}, wanted func() bool) {
-	for open := true; open; {
+// run handles messages until done is closed, and then the remaining ones.
+func (in *intake) run(done <-chan struct{}) {
+	for {
 		select {
 		case msg := <-in.queue:
 			in.receive(msg)
 		case <-done:
-			open = false
+			for in.collect(); in.waiting > 0; {
+				in.takeTurn()
+			}
+			return
 		}
-		for open && in.waiting > 0 {
+		for in.waiting > 0 {
 			in.collect()
-			in.yield.add(in.takeTurn(true), intakeSlice)
-			open = !isClosed(done)
+			in.takeTurn()
 		}
 	}
-	for n := len(in.queue); n > 0 && wanted(); n-- {
-		in.receive(<-in.queue)
-	}
-	for in.waiting > 0 {
-		in.takeTurn(wanted())
-	}
-	discardQueued(in.queue)
 }
 
-func isClosed(done <-chan struct{}) bool {
-	select {
-	case <-done:
-		return true
-	default:
-		return false
-	}
-}
-
+// receive handles a message at once unless there is a backlog.
 func (in *intake) receive(msg *nats.Msg) {
+	m := in.s.newMessage(in.s.verbs[msg.Sub.Subject], msg)
 	behind := len(in.queue)
-	cheap := behind == 0 || behind < shortBacklog && len(msg.Data) <= smallRequestBytes
-	if in.shed == nil || cheap && in.waiting == 0 {
-		in.handle(msg, behind)
+	cheap := behind == 0 || behind < shortBacklog && len(msg.Data) <= admit.SmallRequestBytes
+	if m.verb.ForOperators() || cheap && in.waiting == 0 {
+		in.s.handle(in.role, &m)
 		return
 	}
-	in.add(msg, time.Now())
+	memory, ok := in.s.admission.Queue(m.tenant, m.priority, memoryOf(msg))
+	if !ok {
+		in.tryShed(m) // or drop it, like a full queue
+		return
+	}
+	flow := intakeFlow{m.tenant, m.verb, m.priority == admit.Keepalive}
+	in.flows.Flow(flow).Push(waitingMessage{m, time.Now(), memory})
+	in.waiting++
 }
 
 // collect empties the queue, which drops the messages of all namespaces when it is full.
 func (in *intake) collect() {
-	if n := len(in.queue); n > 0 {
-		for now := time.Now(); n > 0; n-- {
-			in.add(<-in.queue, now)
-		}
+	for n := len(in.queue); n > 0; n-- {
+		in.receive(<-in.queue)
 	}
 }
 
-func (in *intake) add(msg *nats.Msg, now time.Time) {
-	key := intakeKey{in.s.namespaceOf(msg), handler.MayRenew(in.verb, msg.Data)}
-	if !in.pool(key).acquire(key.namespace, memoryOf(msg)) {
-		in.tryShed(msg) // or drop it, like a full queue
-		return
-	}
-	in.backlog.Flow(key).Push(undecoded{msg, now})
-	in.waiting++
-}
-
-// takeTurn dequeues the next message, and discards it unless it is wanted. It returns its duration.
-func (in *intake) takeTurn(wanted bool) time.Duration {
-	f := in.backlog.Next()
-	length := f.Len()
+// takeTurn handles the next message of the backlog.
+func (in *intake) takeTurn() {
+	f := in.flows.Next()
 	next := f.Pop()
 	in.waiting--
-	in.pool(f.Key).add(f.Key.namespace, -memoryOf(next.msg))
+	next.memory.Release()
 	began := time.Now()
-	waited := began.Sub(next.since)
-	overdue := policy.Overdue(waited, length, false) &&
-		policy.Overdue(waited, length, handler.MayHaveUpkeep(in.verb, next.msg.Data))
-	handled := wanted && (!overdue || !in.tryShed(next.msg))
+	overdue := backlog.Overdue(began.Sub(next.since), f.Len()+1, next.priority != admit.Normal)
+	handled := !overdue || !in.tryShed(next.message)
 	if handled {
-		in.handle(next.msg, f.Len())
+		next.behind = f.Len()
+		in.s.handle(in.role, &next.message)
 	}
 	took := time.Since(began)
 	if handled {
 		in.shedExcess = max(0, in.shedExcess-took)
 	}
-	in.backlog.Charge(f, int64(took))
-	return took
+	in.flows.Charge(f, int64(took))
 }
 
 // tryShed rejects a message, unless rejections have used up their time.
-func (in *intake) tryShed(msg *nats.Msg) bool {
+func (in *intake) tryShed(m message) bool {
 	if in.shedExcess > shedAllowance {
 		return false
 	}
 	began := time.Now()
-	in.shed(msg)
+	m.shed = true
+	m.priority = admit.Normal // the client's limit also ends a flood of keepalives
+	in.s.handle(in.role, &m)
 	in.shedExcess += time.Since(began)
 	return true
-}
-
-func (in *intake) pool(key intakeKey) *sharedPool {
-	if key.renews {
-		return &in.s.undecodedRenewals
-	}
-	return &in.s.undecoded
 }
 
 func memoryOf(msg *nats.Msg) int {
@@ -169,23 +154,4 @@ func memoryOf(msg *nats.Msg) int {
 		}
 	}
 	return size
-}
-
-// namespaceOf returns the namespace in the subject of a client request, or "" if it is invalid.
-func (s *Service) namespaceOf(msg *nats.Msg) string {
-	ns, _, _ := strings.Cut(strings.TrimPrefix(s.trimPrefix(msg.Subject), subjects.ClientPrefix), ".")
-	if subjects.CheckNamespace(ns) != nil {
-		return ""
-	}
-	return ns
-}
-
-func discardQueued(queue chan *nats.Msg) {
-	for {
-		select {
-		case <-queue:
-		default:
-			return
-		}
-	}
 }

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/fenceset"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -129,42 +127,13 @@ func TestFullLimitsRejectOnlyTheirOwner(t *testing.T) {
 		check(t, b.Conn.PublishRequest("coord.v1.other."+subject, inbox, []byte(body)))
 	}
 	testenv.Eventually(t, "the other namespace's requests to be admitted", func() bool {
-		return b.s.responder.outstanding.total()+b.s.responder.keepalives.total() == 2*(limit+1)
+		return b.inFlight() == 2*(limit+1)
 	})
 	b.node.resume()
 	for range 2 {
 		if response := b.Next(others); response.Code() == "BUSY" {
 			t.Errorf("the other namespace received %v, want a result", response)
 		}
-	}
-}
-
-func TestIntakeTakesTurnsAndBoundsBytes(t *testing.T) {
-	t.Parallel()
-	s := new(Service)
-	s.undecoded.pool.Capacity = undecodedBytes
-	s.undecodedRenewals.pool.Capacity = undecodedBytes
-	const flood = 2 * undecodedBytes / verb.MaxRequestBytes
-	in := intake{s: s, verb: verb.Batch, queue: make(chan *nats.Msg, flood+2)}
-	large := make([]byte, verb.MaxRequestBytes)
-	for range flood {
-		in.queue <- &nats.Msg{Subject: base + "batch", Data: large}
-	}
-	in.queue <- &nats.Msg{Subject: "coord.v1.other.batch", Reply: "other", Data: large}
-	in.queue <- &nats.Msg{Subject: base + "batch", Reply: "renewal", Data: []byte(`{"verb":"session.keepalive"}`)}
-	var handled []string
-	shed := 0
-	in.handle = func(msg *nats.Msg, _ int) { handled = append(handled, msg.Reply) }
-	in.shed = func(*nats.Msg) { shed++ }
-	done := make(chan struct{})
-	close(done)
-	in.run(done, func() bool { return true })
-	if first := strings.Join(handled[:3], ","); first != ",other,renewal" {
-		t.Errorf("the intake first handled %q, want one message of the flood and then the two others", first)
-	}
-	if shed == 0 || len(handled) > flood/2+2 || s.undecoded.total() != 0 {
-		t.Errorf("the intake shed %d and handled %d messages, and kept %d bytes; want some, at most %d, and none",
-			shed, len(handled), s.undecoded.total(), flood/2+2)
 	}
 }
 

@@ -25,7 +25,6 @@ type leadership struct {
 	timestamps *timestampOracle
 	members    *memberMonitor
 	progress   *progressTracker
-	rejections delayedRejections
 
 	serving atomic.Bool // whether Serving was applied more recently than NotServing
 	stopped bool        // stopped serving because NATS was lost
@@ -37,10 +36,9 @@ type leadership struct {
 
 	mu           sync.Mutex
 	subs         []*peers.Subscription
-	handlers     []subjectHandler // one for each of subs
-	unsubscribed chan struct{}    // closed when the subscriptions end
+	unsubscribed chan struct{} // closed when the subscriptions end
 
-	receivers sync.WaitGroup // subscription handler goroutines
+	receivers sync.WaitGroup // the intakes
 }
 
 // followLeadership calls lead each time this node becomes the leader.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/natsserver"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/peers"
 )
 
@@ -35,17 +36,17 @@ func (r *leadership) drainSubscriptions(t *routeTap) {
 	if t != nil {
 		t.flushRoutes() // the server may be delivering a request that it matched before the tap began
 	}
-	r.endSubscriptions((*nats.Subscription).Drain, r.s.cfg.Timing.Drain/4)
+	subs := r.endSubscriptions((*nats.Subscription).Drain, r.s.cfg.Timing.Drain/4)
 	r.receivers.Wait()
 	if t == nil {
 		return
 	}
 	for _, msg := range t.finish() {
-		i := slices.IndexFunc(r.handlers, func(h subjectHandler) bool {
-			return natsserver.Matches(h.subject, msg.Subject)
-		})
-		if i >= 0 && r.ctx.Err() == nil {
-			r.handlers[i].handle(msg, 0)
+		for _, sub := range subs {
+			if natsserver.Matches(sub.Subject, msg.Subject) {
+				r.s.handle(r, new(r.s.newMessage(r.s.verbs[sub.Subject], msg)))
+				break
+			}
 		}
 	}
 }
@@ -91,7 +92,7 @@ func (r *leadership) startTap() *routeTap {
 			s.cfg.Logger.Warn("failed to restore the NATS route permissions", "error", err)
 		}
 	}
-	t.queue = make(chan *nats.Msg, 4*pendingMessages)
+	t.queue = make(chan *nats.Msg, 2*pendingMessages)
 	r.tap.Store(t)
 	if t.sub, err = s.conns[connCommands].Load().ChanSubscribe(root+".>", t.queue); err != nil {
 		s.cfg.Logger.Warn(warning, "error", err)
@@ -154,20 +155,5 @@ func (r *leadership) drain(timeout time.Duration) {
 	r.draining.Store(true)
 	defer r.draining.Store(false)
 	notify(r.batcher.signal)
-	a := r.s.responder
-	a.await(r.ctx, timeout, func() bool { return a.outstanding.total()+a.keepalives.total() == 0 })
-}
-
-// await waits until idle returns true, ctx is done, or the timeout expires. It calls idle whenever
-// a count of requests in flight drops to zero. Only one goroutine may wait at a time.
-func (a *responder) await(ctx context.Context, timeout time.Duration, idle func() bool) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for !idle() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-a.idle:
-		}
-	}
+	r.s.admission.AwaitIdle(r.ctx, verb.Client, timeout)
 }

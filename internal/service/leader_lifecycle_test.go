@@ -138,7 +138,7 @@ func TestReadRequiresConfirmedLeadership(t *testing.T) {
 	sub, inbox := b.Inbox()
 	b.send(inbox, "lock.get.x", `{}`)
 	b.queued("lock.get.x")
-	testenv.Eventually(t, "the read to end", func() bool { return b.s.responder.outstanding.total() == 0 })
+	testenv.Eventually(t, "the read to end", func() bool { return b.inFlight() == 0 })
 	b.node.doubts.Store(false)
 	b.request("lock.get.x", `{}`) // any response to the first read has arrived
 	b.silent(sub, "of a leader in doubt")

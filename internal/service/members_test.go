@@ -17,6 +17,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/protocol/health"
+	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft"
@@ -383,7 +384,7 @@ func TestMemberChangeValidation(t *testing.T) {
 	check(t, b.Conn.PublishRequest(subjects.OperatorPrefix+"member.remove", inbox, []byte(`{"name":"n2"}`)))
 	// Ensures that the previous request has started.
 	b.wantCode("member.remove", `{`, coorddv1.CodeBadRequest)
-	testenv.Eventually(t, "the request to end", func() bool { return b.s.admins.Load() == 0 })
+	testenv.Eventually(t, "the request to end", func() bool { return b.s.admission.InFlight(verb.Admin) == 0 })
 	b.rows() // any response to it has arrived
 	b.silent(sub, "of a node that is not the leader")
 	b.wantRows("n1 voter 127.0.0.1:1001", "n2 learner 127.0.0.1:1002")

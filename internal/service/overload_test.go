@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
@@ -30,13 +31,13 @@ func TestResponsesOvertakeEventStorm(t *testing.T) {
 		c.Interest = func(subject string) bool {
 			if strings.Contains(subject, ".evt.") && events.Add(1) == ready {
 				a.finish(&call{Request: handler.Request{Verb: verb.LockAcquire, Namespace: "default", JSON: true},
-					class: handler.Command, inbox: "coord.v1.default.answer", failed: handler.BadRequest("late")})
+					class: handler.Command, ticket: admit.Ticket{Tenant: "default", Inbox: "inbox.v1.default.answer"}, failed: handler.BadRequest("late")})
 				a.entry(nil, []machine.Event{{Namespace: "default", Session: 1, Seq: each + 1, Kind: machine.EventLost}})
 			}
 			return received(subject)
 		}
 	})
-	sub, err := b.Conn.SubscribeSync("coord.v1.default.>")
+	sub, err := b.Conn.SubscribeSync("*.v1.default.>")
 	check(t, err)
 	check(t, sub.SetPendingLimits(-1, -1))
 	check(t, b.Conn.FlushTimeout(testenv.Timeout))
@@ -109,9 +110,9 @@ func TestKeepalivesAreNotRejectedUnderOtherLoad(t *testing.T) {
 	}
 	testenv.Eventually(t, "the calls", func() bool { return proposed() == 4 })
 	b.request("session.open", `{}`).Coded(t, "BUSY")
-	b.s.rate.mu.Lock()
-	b.s.rate.buckets["default"].tokens = -1e9
-	b.s.rate.mu.Unlock()
+	debt := &admit.Ticket{Verb: verb.Batch, Tenant: "default", Cost: 1e9, Throttled: verb.ThrottledStep, Arrived: time.Now()}
+	b.s.admission.Admit(debt, nil)
+	b.s.admission.Release(debt)
 	sub, inbox := b.Inbox()
 	b.send(inbox, "session.keepalive", keepalive)
 	b.send(inbox, "batch", `{"commands":[{"verb":"session.keepalive","body":`+keepalive+`}]}`)
@@ -120,7 +121,7 @@ func TestKeepalivesAreNotRejectedUnderOtherLoad(t *testing.T) {
 	for range 2 {
 		b.Next(sub).Coded(t, "")
 	}
-	testenv.Eventually(t, "nothing to be counted", func() bool { return b.s.responder.outstanding.total() == 0 && b.s.responder.keepalives.total() == 0 })
+	testenv.Eventually(t, "nothing to be counted", func() bool { return b.inFlight() == 0 })
 }
 
 // Keepalives for many sessions, each with its own envelope, can share one message and one entry.

@@ -1,7 +1,11 @@
 package service
 
 import (
+	"time"
+
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
+	"github.com/coordd/coordd/internal/admit/backlog"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/service/policy"
@@ -23,7 +27,7 @@ func (r *leadership) mayReject() bool { return r.rejection(raft.ErrBusy) == poli
 func (r *leadership) proposalError(err error) *coorddv1.Error {
 	switch r.rejection(err) {
 	case policy.Busy:
-		return handler.Errorf(coorddv1.CodeBusy, "leader %s is overloaded", r.s.cfg.Name)
+		return handler.Errorf(coorddv1.CodeBusy, admit.Proposals.Message, r.s.cfg.Name)
 	case policy.TooLarge:
 		return handler.Errorf(coorddv1.CodeTooLarge, "request too large for a log entry")
 	}
@@ -38,17 +42,24 @@ func (r *leadership) upgradeError(v *verb.Spec) *coorddv1.Error {
 	return handler.NeedsUpgrade(v)
 }
 
-func (r *leadership) rejectBusy(c *call, reason string) {
-	r.rejectAsLeader(c, handler.Errorf(coorddv1.CodeBusy, "%s", reason))
-}
-
-// rejectAsLeader responds with busy, or drops the call if another node may lead.
-func (r *leadership) rejectAsLeader(c *call, busy *coorddv1.Error) {
-	if !r.mayReject() {
-		r.s.responder.drop(c)
+// shed implements role. It drops the call if another node may lead.
+func (r *leadership) shed(c *call, rejection *admit.Rejection) {
+	s := r.s
+	c.failed = rejection.Err
+	send := func() {
+		if r.mayReject() {
+			s.responder.respond(c)
+		} else {
+			s.responder.drop(c)
+		}
+	}
+	if !rejection.Delayed || c.audit != nil { // the audit record needs the payload, which must not stay in memory
+		send()
 		return
 	}
-	r.s.responder.reject(c, busy)
+	c.Reset()
+	s.admission.Hold(&c.ticket)
+	time.AfterFunc(backlog.ShedDelay, send)
 }
 
 // failAll responds to calls with e, or drops them if e is nil.

@@ -60,7 +60,7 @@ func TestDivergedFollowerWithholdsReads(t *testing.T) {
 	b.request("any.lock.get.x", `{}`).Coded(t, "NOT_LEADER")
 	// A response to this read would precede the one that expectReads waits for.
 	withheld := &nats.Msg{Subject: base + "stale.lock.get.withheld", Reply: inbox, Data: []byte(`{}`)}
-	b.s.followerReads.handle(verb.Lookup("stale.lock.get"), withheld, 0)
+	b.s.handle(b.s.followerReads, &message{verb: verb.StaleLockGet, msg: withheld})
 
 	compare(raft.Follower, 2, 2, 2)
 	expectReads()

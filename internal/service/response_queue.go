@@ -24,13 +24,10 @@ type flowKey struct {
 	class  handler.Class
 }
 
-// The classes of flows that a tenant's responses may overtake.
-const (
-	burstClass = handler.NumClasses + iota // events that come in bulk
-	shedClass                              // rejections of a backlog
-)
+// burstClass is the class of events that come in bulk, which a tenant's responses may overtake.
+const burstClass = handler.NumClasses
 
-// jobQueue divides one goroutine among flows. The gates bound its length, so put never blocks.
+// jobQueue divides one goroutine among flows. The work queues bound its length, so put never blocks.
 type jobQueue struct {
 	mu     sync.Mutex
 	flows  fair.Queue[flowKey, job]
@@ -47,7 +44,6 @@ func (q *jobQueue) put(key flowKey, j job) {
 
 // run gives turns to jobs until the queue is closed and empty. turn returns the rest of the job.
 func (q *jobQueue) run(turn func(key flowKey, j job, began time.Time) job) {
-	var yield yielder
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for {
@@ -66,7 +62,6 @@ func (q *jobQueue) run(turn func(key flowKey, j job, began time.Time) job) {
 		began := time.Now()
 		rest := turn(f.Key, first, began)
 		took := time.Since(began)
-		yield.add(took, responderSlice)
 		q.mu.Lock()
 		*f.First() = rest
 		if len(rest.calls)+len(rest.events) == 0 {

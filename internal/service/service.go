@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/peers"
 	"github.com/coordd/coordd/pkg/idgen"
@@ -26,20 +27,17 @@ type Service struct {
 	conns        connections
 	started      time.Time
 
-	queues                       map[*verb.Spec]chan *nats.Msg // see newRequestQueues
-	undecoded, undecodedRenewals sharedPool                    // bytes in the intakes
-	readGate                     readGate
-	responder                    *responder
-	awaited                      awaitedSessions
-	shardCache                   shardCache
-	followerReads                *followerReader
-	watches                      *watcher
-	clients                      *clientLimiter
-	rate                         *rateLimiter // per-namespace request limit
-	admission                    sessionAdmission
-	defaults                     userDefaults
-	saver                        *snapshotSaver
-	admins                       atomic.Int64 // admin requests in flight
+	verbs         map[string]*verb.Spec       // by the subject of a subscription
+	queues        map[queueKey]chan *nats.Msg // see newRequestQueues
+	admission     *admit.Controller
+	reads         readQueue
+	responder     *responder
+	awaited       awaitedSessions
+	shardCache    shardCache
+	followerReads *followerReader
+	watches       *watcher
+	defaults      userDefaults
+	saver         *snapshotSaver
 
 	leadership atomic.Pointer[leadership]  // nil unless this node is the leader
 	clockBase  atomic.Pointer[idgen.Clock] // wall clock time when this node became leader, or nil
@@ -73,7 +71,7 @@ func New(cfg Config) (*Service, error) {
 		nc:      new(peers.Conn),
 		started: time.Now(),
 	}
-	s.clients = newClientLimiter(&cfg.Limits)
+	s.admission = s.newAdmission()
 	if err := s.openConns(); err != nil {
 		return nil, err
 	}
@@ -84,16 +82,13 @@ func New(cfg Config) (*Service, error) {
 		s.conns.close(cfg.Conn)
 		return nil, err
 	}
-	s.queues = newRequestQueues()
-	s.undecoded.pool.Capacity = undecodedBytes
-	s.undecodedRenewals.pool.Capacity = undecodedBytes
-	s.readGate.s = s
+	s.newRequestQueues()
+	s.reads.s = s
 	s.defaults.file = new(usersFile)
 	s.UsersReloaded()
 	s.responder = newResponder(s)
 	s.followerReads = newFollowerReader(s)
 	s.watches = newWatcher(s)
-	s.rate = newRateLimiter(cfg.Limits.RequestsPerSecond)
 	s.saver = &snapshotSaver{write: cfg.SaveSnapshot, open: cfg.Scratch}
 	s.sm.leader.Store(new(func() (uint64, string) {
 		st := s.node.Status()
@@ -186,7 +181,7 @@ func (s *Service) Stop(ctx context.Context) error {
 		s.unsubscribeNode()
 		if s.stopReader != nil {
 			s.stopReader()
-			s.responder.await(ctx, s.cfg.Timing.Drain, func() bool { return s.responder.anyNode.total() == 0 })
+			s.admission.AwaitIdle(ctx, verb.AnyNode, s.cfg.Timing.Drain)
 		}
 		s.saver.stop()
 		s.responder.stop(s.cfg.Timing.Drain)

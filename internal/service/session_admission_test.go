@@ -4,19 +4,26 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/admit"
+	"github.com/coordd/coordd/internal/admit/backlog"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/internal/service/handler"
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
+// admitsSession reports whether the leader would open a session in the namespace "default" at a time.
+func (b *bench) admitsSession(at time.Time) bool {
+	ticket := &admit.Ticket{Verb: verb.SessionOpen, Tenant: "default", OpensSessions: true, Arrived: at}
+	defer b.s.admission.Release(ticket)
+	return b.s.admission.Admit(ticket, nil) == nil
+}
+
 // overload makes the service shed new sessions for an hour, including the periodic admissions.
 func (b *bench) overload() {
-	a := &b.s.admission
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.ofLocked("default", 0).Backlogged(time.Hour)
-	a.ofLocked("default", 0).AdmitSession(time.Hour)
+	now := time.Now()
+	b.s.admission.Renewed(&admit.Ticket{Tenant: "default", Arrived: now}, 100, time.Hour)
+	b.admitsSession(now.Add(time.Hour))
 }
 
 func TestOverloadedLeaderRejectsOnlyNewSessions(t *testing.T) {
@@ -38,12 +45,24 @@ func TestOverloadedLeaderRejectsOnlyNewSessions(t *testing.T) {
 func TestSlowKeepalivesShedNewSessions(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	open := &call{Request: handler.Request{Commands: []machine.Command{{Kind: machine.KindSessionOpen}}}, arrived: time.Now()}
 	const n = 100
-	b.s.responder.respond(&call{arrived: time.Now().Add(-time.Minute), failed: handler.BadRequest("unused"),
-		Request: handler.Request{Verb: verb.Batch, Keepalive: true, Commands: make([]machine.Command, n), Replies: make([]machine.Reply, n)}})
-	if !b.s.admitsSessions(open, 0) || b.s.admitsSessions(open, 0) {
+	now := time.Now()
+	b.s.responder.respond(&call{ticket: admit.Ticket{Tenant: "default", Arrived: now.Add(-time.Minute)}, failed: handler.BadRequest("unused"),
+		Request: handler.Request{Verb: verb.Batch, Priority: admit.Keepalive, Commands: make([]machine.Command, n), Replies: make([]machine.Reply, n)}})
+	if !b.admitsSession(now) || b.admitsSession(now) {
 		t.Error("after slow keepalives, the leader must admit one new session and shed the next")
+	}
+}
+
+// Clients retry BUSY within milliseconds, so an immediate rejection would add to the load.
+func TestOverloadedLeaderDelaysRejections(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	b.overload()
+	began := time.Now()
+	b.request("session.open", `{}`).Coded(t, "BUSY")
+	if took := time.Since(began); took < backlog.ShedDelay {
+		t.Errorf("session.open returned BUSY after %v, want at least %v", took, backlog.ShedDelay)
 	}
 }
 
@@ -52,16 +71,19 @@ func TestSlowKeepalivesShedNewSessions(t *testing.T) {
 func TestShedRequestGetsNoResponseAfterLeadershipEnds(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, Limits{}, Timing{})
-	r := b.s.leadership.Load()
+	former := b.s.leadership.Load()
 	sub, inbox := b.Inbox()
 	check(t, b.Conn.FlushTimeout(testenv.Timeout))
 	b.node.depose(nil)
-	limit, _ := b.s.clients.acquire(inbox)
-	r.shed(&call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, inbox: inbox, client: limit}, "overloaded")
-	testenv.Eventually(t, "the call to end", func() bool { return limit.inFlight.Load() == 0 })
+	shed := func(r *leadership, trace string) {
+		c := &call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, trace: trace,
+			ticket: admit.Ticket{Verb: verb.SessionOpen, Inbox: inbox}}
+		r.shed(c, b.s.admission.Reject(admit.NewSessions, &c.ticket))
+	}
+	shed(former, "former")
+	testenv.Eventually(t, "the call to end", func() bool { return b.inFlight() == 0 })
 	// A current leader responds, so its error must be the first message.
-	current := &leadership{s: b.s, ctx: t.Context()}
-	current.shed(&call{Request: handler.Request{Verb: verb.SessionOpen, JSON: true}, inbox: inbox, trace: "current"}, "overloaded")
+	shed(&leadership{s: b.s, ctx: t.Context()}, "current")
 	if msg := b.Message(sub); msg.Header.Get(traceHeader) != "current" {
 		t.Errorf("the former leader responded: %s", msg.Data)
 	}

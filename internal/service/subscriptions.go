@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -12,36 +13,68 @@ import (
 )
 
 const (
-	// pendingMessages is the queue capacity for each of the roughly 30 client verbs.
-	// Handlers never block, so only a flood can fill a queue. Rejecting a message is faster than
-	// reading it, which leaves room for other clients' requests during a flood.
-	pendingMessages = 8192
-	// pendingAdmin is the queue capacity per operator or admin verb.
-	pendingAdmin = 256
+	// pendingMessages is the capacity of an intake's queue. An intake never blocks, so only a flood can
+	// fill its queue.
+	pendingMessages = 16 << 10
+	// pendingKeepalives is larger, because all sessions renew at the same time after an outage.
+	pendingKeepalives = 64 << 10
+	// pendingAdmin is the capacity for operators, whose messages stay in order.
+	pendingAdmin = 1024
 	// unsubscribeTimeout is how long a deposed leader waits for the server to end its subscriptions.
 	unsubscribeTimeout = 100 * time.Millisecond
 )
 
-// subjectHandler is the receiver for a subject, which may contain wildcards.
-type subjectHandler struct {
-	subject string
-	handle  receiver
+// queueKey identifies the verbs that share an intake: those of one connection. Any user may read the
+// members, so an operator's changes have their own.
+type queueKey struct {
+	conn     int
+	separate bool
 }
 
-// newRequestQueues returns the leader's queue for each verb. Allocating these megabytes after an
-// election would start a garbage collection while all clients wait.
+func queueOf(v *verb.Spec) queueKey {
+	return queueKey{connOf(v), v.Base != nil || v.ForOperators() && v.Audit}
+}
+
+// newRequestQueues creates the queues of all intakes. Allocating them after an election would start
+// a garbage collection while all clients wait.
 //
 // The queues are channels: during a flood, the reader holds the lock of nats.go's internal queue
 // almost constantly and starves the handler.
-func newRequestQueues() map[*verb.Spec]chan *nats.Msg {
-	queues := make(map[*verb.Spec]chan *nats.Msg)
-	for _, v := range verb.In(verb.Operator, verb.Admin) {
-		queues[v] = make(chan *nats.Msg, pendingAdmin)
+func (s *Service) newRequestQueues() {
+	s.verbs = make(map[string]*verb.Spec)
+	s.queues = make(map[queueKey]chan *nats.Msg)
+	for _, v := range verb.All() {
+		key := queueOf(v)
+		if s.queues[key] == nil {
+			capacity := map[int]int{connFirst: pendingKeepalives, connInternal: pendingAdmin}[key.conn]
+			s.queues[key] = make(chan *nats.Msg, cmp.Or(capacity, pendingMessages))
+		}
+		for _, sub := range s.subscriptionsOf(v, "") {
+			s.verbs[sub.Subject] = v
+		}
 	}
-	for _, v := range verb.In(verb.Client) {
-		queues[v] = make(chan *nats.Msg, queueCapacity(v))
+}
+
+// subscriptionsOf returns the subscriptions that feed a verb's queue. group is their queue group.
+func (s *Service) subscriptionsOf(v *verb.Spec, group string) (subs []*peers.Subscription) {
+	on := []string{subjects.Client("*", v.Name, "")}
+	if v.ForOperators() {
+		subject := subjects.Operator(v.Name, "", "")
+		if v.Named {
+			subject += ".>"
+		}
+		on = []string{verb.UserSubject("*", subject), subject}
+	} else if v.Named {
+		// Also match missing names and names with dots, so that they get a proper error instead of "no
+		// responders".
+		on = append(on, on[0]+".>")
 	}
-	return queues
+	key := queueOf(v)
+	for _, subject := range on {
+		subs = append(subs,
+			&peers.Subscription{Conn: s.conns[key.conn], Subject: s.addPrefix(subject), Group: group, Queue: s.queues[key]})
+	}
+	return subs
 }
 
 // subscribeNode subscribes to the subjects that every node serves, including followers.
@@ -71,50 +104,32 @@ func (r *leadership) subscribe() error {
 	if r.subs != nil {
 		return nil
 	}
-	unsubscribed := make(chan struct{})
-	r.unsubscribed = unsubscribed
-	r.handlers = nil
-	add := func(c *peers.Conn, v *verb.Spec, h receiver, shed func(*nats.Msg), subjects ...string) {
-		queue := r.s.queues[v]
-		discardQueued(queue) // late deliveries to an earlier leadership
-		for _, subject := range subjects {
-			sub := &peers.Subscription{Conn: c, Subject: r.s.addPrefix(subject), Queue: queue}
-			r.subs = append(r.subs, sub)
-			r.handlers = append(r.handlers, subjectHandler{sub.Subject, h})
-		}
-		r.receivers.Go(func() { r.receive(v, unsubscribed, h, shed) })
-	}
-	addOperator := func(v *verb.Spec, h receiver) {
-		subject := subjects.Operator(v.Name, "", "")
-		if v.Named {
-			subject += ".>"
-		}
-		h = r.s.checkUserSubject(v, h)
-		add(r.s.internalConn, v, h, nil, verb.UserSubject("*", subject), subject)
-	}
 	// Subscribe to operator verbs first, so that an operator can act on a lock as soon as it is
 	// granted.
-	for _, v := range verb.In(verb.Operator) {
-		addOperator(v, r.handleOperators(v))
-	}
+	verbs := verb.In(verb.Operator)
 	// After a response to member.list, a client expects that the audited verbs have a responder.
 	for _, audited := range []bool{true, false} {
 		for _, v := range verb.In(verb.Admin) {
-			if admin := adminHandlers[v]; v.Audit == audited && admin.enabled(&r.s.cfg) {
-				addOperator(v, r.handleAdmin(v, admin))
+			if v.Audit == audited && adminHandlers[v].enabled(&r.s.cfg) {
+				verbs = append(verbs, v)
 			}
 		}
 	}
 	// Callers conclude that the leader lacks a read if it serves only id.list, so that verb is last.
-	others := slices.DeleteFunc(slices.Clone(verb.In(verb.Client)), func(v *verb.Spec) bool { return v == verb.IDList })
-	for _, v := range append(others, verb.IDList) {
-		on := []string{subjects.Client("*", v.Name, "")}
-		if v.Named {
-			// Also match missing names and names with dots, so that they get a proper error instead
-			// of "no responders".
-			on = append(on, on[0]+".>")
+	others := slices.DeleteFunc(verb.In(verb.Client), func(v *verb.Spec) bool { return v == verb.IDList })
+	unsubscribed := make(chan struct{})
+	r.unsubscribed = unsubscribed
+	started := make(map[queueKey]bool)
+	for _, v := range append(append(verbs, others...), verb.IDList) {
+		r.subs = append(r.subs, r.s.subscriptionsOf(v, "")...)
+		if key := queueOf(v); !started[key] {
+			started[key] = true
+			in := &intake{s: r.s, role: r, queue: r.s.queues[key]}
+			for len(in.queue) > 0 { // late deliveries to an earlier leadership
+				<-in.queue
+			}
+			r.receivers.Go(func() { in.run(unsubscribed) })
 		}
-		add(r.s.conns.forVerb(v), v, r.handle(v), r.shedUndecoded(v), on...)
 	}
 	if err := r.s.Link.Add(r.subs...); err != nil {
 		r.endSubscriptionsLocked((*nats.Subscription).Unsubscribe, unsubscribeTimeout)
@@ -127,43 +142,19 @@ func (r *leadership) subscribe() error {
 	return nil
 }
 
-// receive passes messages to h until the subscriptions end. A node that is still the leader then
-// handles the messages that remain in the queue.
-func (r *leadership) receive(v *verb.Spec, unsubscribed <-chan struct{}, h receiver, shed func(*nats.Msg)) {
-	record := func(msg *nats.Msg) {
-		if t := r.tap.Load(); t != nil {
-			t.record(msg)
-		}
-	}
-	in := intake{s: r.s, verb: v, queue: r.s.queues[v]}
-	in.handle = func(msg *nats.Msg, behind int) {
-		if string(msg.Data) == verb.AccessProbe && r.s.validReplySubject(msg.Reply) {
-			_ = msg.Respond(nil) // the sender reports a missing response
-			return
-		}
-		record(msg)
-		h(msg, behind)
-	}
-	if shed != nil {
-		in.shed = func(msg *nats.Msg) {
-			record(msg)
-			shed(msg)
-		}
-	}
-	in.run(unsubscribed, func() bool { return r.ctx.Err() == nil })
-}
-
 // unsubscribe ends the subscriptions at once, so that clients get "no responders" instead of a
 // timeout. It drops requests that are in transit; see stopListening.
 func (r *leadership) unsubscribe() {
 	r.endSubscriptions((*nats.Subscription).Unsubscribe, unsubscribeTimeout)
 }
 
-// endSubscriptions calls end for each subscription, waits for the server, and stops the receivers.
-func (r *leadership) endSubscriptions(end func(*nats.Subscription) error, timeout time.Duration) {
+// endSubscriptions calls end for each subscription, waits for the server, and stops the intakes.
+func (r *leadership) endSubscriptions(end func(*nats.Subscription) error, timeout time.Duration) (ended []*peers.Subscription) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	ended = r.subs
 	r.endSubscriptionsLocked(end, timeout)
+	return ended
 }
 
 func (r *leadership) endSubscriptionsLocked(end func(*nats.Subscription) error, timeout time.Duration) {

@@ -138,7 +138,7 @@ func TestTimestampRequiresLaterQuorumRound(t *testing.T) {
 	b.send(inbox, "ts.window", `{}`)
 	testenv.Eventually(t, "the request to be handled", func() bool {
 		n, _, _ := sub.Pending()
-		return n > 0 || b.node.reads.Load() > reads && b.s.responder.outstanding.total() == 0
+		return n > 0 || b.node.reads.Load() > reads && b.inFlight() == 0
 	})
 	b.node.doubts.Store(false)
 	b.settle()
@@ -201,7 +201,7 @@ func TestTimestampRejections(t *testing.T) {
 	sub, inbox := b.Inbox()
 	b.send(inbox, "ts.window", `{}`)
 	b.settle()
-	testenv.Eventually(t, "the request to be dropped", func() bool { return b.s.responder.outstanding.total() == 0 })
+	testenv.Eventually(t, "the request to be dropped", func() bool { return b.inFlight() == 0 })
 	b.settle()
 	b.silent(sub, "of a leader that lost the window")
 	b.node.reject.Store(nil)
@@ -246,7 +246,7 @@ func TestTimestampsAreDroppedByDeposedLeader(t *testing.T) {
 	}
 	b.settle()
 	b.node.depose(raft.ErrLeadershipLost)
-	testenv.Eventually(t, "the requests to be dropped", func() bool { return b.s.responder.outstanding.total() == 0 })
+	testenv.Eventually(t, "the requests to be dropped", func() bool { return b.inFlight() == 0 })
 	b.node.resume()
 	testenv.Eventually(t, "the window to be applied", func() bool { return b.s.sm.reserved.Load() != 0 })
 	b.silent(sub, "of a deposed leader")

@@ -40,7 +40,7 @@ func (s *Service) addAwaited(session uint64) {
 
 // isUrgent reports whether a caller waits for the keepalive call c.
 func (s *Service) isUrgent(c *call) bool {
-	if c.urgent {
+	if c.Urgent {
 		return true
 	}
 	s.awaited.mu.Lock()

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -27,12 +28,13 @@ type batch struct {
 
 // item is one entry of a batch: an error, a read, or the command at Request.Commands[cmd].
 type item struct {
-	verb    *verb.Spec
-	handler *handler
-	name    string
-	err     *coorddv1.Error
-	message proto.Message // request message, set for reads and for commands with a composed reply
-	cmd     int           // -1 for a read or an error
+	verb     *verb.Spec
+	handler  *handler
+	priority admit.Priority
+	name     string
+	err      *coorddv1.Error
+	message  proto.Message // request message, set for reads and for commands with a composed reply
+	cmd      int           // -1 for a read or an error
 }
 
 func (it *item) isRead() bool { return it.err == nil && it.handler.read != nil }
@@ -168,12 +170,17 @@ func (r *Request) addBatch(node Node, m *coorddv1.BatchRequest, cmds []nested) *
 		return bad
 	}
 	r.batch = &batch{items: make([]item, len(cmds))}
-	r.Keepalive = true
+	lowest := admit.Keepalive
 	for i := range cmds {
 		it := &r.batch.items[i]
 		it.cmd = -1
 		it.err = r.addItem(node, it, &outer, &cmds[i])
-		r.Keepalive = r.Keepalive && cmds[i].verb == verb.SessionKeepalive.Name
+		it.priority = admit.PriorityOf(admit.Traits{Verb: it.verb})
+		r.Priority = max(r.Priority, it.priority)
+		lowest = min(lowest, it.priority)
+	}
+	if lowest != admit.Keepalive {
+		r.Priority = min(r.Priority, admit.Renewal)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
+	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/document"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -22,11 +23,12 @@ type Request struct {
 	Verb            *verb.Spec
 	Namespace, Name string
 	JSON            bool // response format
+	Urgent          bool // the request has verb.UrgentHeader
 
 	// Decode sets these fields.
-	Keepalive bool              // a keepalive, or a batch of only keepalives
-	Commands  []machine.Command // in request order; empty for reads
-	Message   proto.Message     // nil for most commands
+	Priority admit.Priority    // of a batch: the highest of its items, but Keepalive only if all have it
+	Commands []machine.Command // in request order; empty for reads
+	Message  proto.Message     // nil for most commands
 
 	// The caller sets these fields before Encode.
 	Replies  []machine.Reply // one per command
@@ -60,7 +62,7 @@ func (r *Request) Decode(node Node, body []byte) *coorddv1.Error {
 	}
 	h := handlerOf(r.Verb)
 	r.handler = h
-	r.Keepalive = r.Verb == verb.SessionKeepalive
+	r.Priority = admit.PriorityOf(admit.Traits{Verb: r.Verb, Urgent: r.Urgent})
 	m := h.newRequest()
 	if bad := document.Decode(body, m); bad != nil {
 		return bad
@@ -86,6 +88,9 @@ func (r *Request) Decode(node Node, body []byte) *coorddv1.Error {
 		r.secret = make([]byte, minSecretBytes)
 		_, _ = rand.Read(r.secret) // crypto/rand.Read never fails
 		cmd.Secret = HashSecret(r.secret)
+	}
+	if r.Verb == verb.LockTake {
+		r.Priority = admit.PriorityOf(admit.Traits{Verb: r.Verb, FindsHold: !cmd.OpensSession()})
 	}
 	r.add(cmd)
 	return nil

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/coordd/coordd/internal/admit/backlog"
 	"github.com/coordd/coordd/internal/base/fair"
 	"github.com/coordd/coordd/pkg/idgen"
 )
@@ -21,7 +22,7 @@ const (
 
 // StampCall is a request for timestamps.
 type StampCall interface {
-	Cost() *Cost
+	Cost() *backlog.Cost
 	Stamps() int // returns the number of timestamps requested
 	// Assigns the timestamps starting at lo; index is the entry that reserved them.
 	Stamped(lo int64, index uint64)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/coordd/coordd/internal/admit/backlog"
 	"github.com/coordd/coordd/pkg/idgen"
 	"github.com/coordd/coordd/pkg/raft"
 )
@@ -14,10 +15,10 @@ type stampRequest struct {
 	count int
 	lo    int64
 	index uint64
-	cost  Cost
+	cost  backlog.Cost
 }
 
-func (a *stampRequest) Cost() *Cost                    { return &a.cost }
+func (a *stampRequest) Cost() *backlog.Cost            { return &a.cost }
 func (a *stampRequest) Stamps() int                    { return a.count }
 func (a *stampRequest) Stamped(lo int64, index uint64) { a.lo, a.index = lo, index }
 
@@ -83,10 +84,10 @@ func TestTimestampFloodNeitherFailsNorDelaysOthers(t *testing.T) {
 			at.Wall -= int64(20 * time.Second)
 		}
 		for ; flooding < pending; flooding++ {
-			s.Put(&stampRequest{count: 1_000_000, cost: Cost{Tenant: "flood"}})
+			s.Put(&stampRequest{count: 1_000_000, cost: backlog.Cost{Tenant: "flood"}})
 		}
 		if other == nil {
-			other, sent = &stampRequest{count: 1, cost: Cost{Tenant: "other"}}, at.Now
+			other, sent = &stampRequest{count: 1, cost: backlog.Cost{Tenant: "other"}}, at.Now
 			s.Put(other)
 		}
 		next := s.Next(time.Duration(at.Now), at.Wall, state.Hi)

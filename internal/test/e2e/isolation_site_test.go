@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -78,6 +79,7 @@ func newIsolationSite(t *testing.T) *isolationSite {
 		s.cluster.Configure("--pprof")
 	}
 	millicores, memory := chartRequests(t)
+	millicores = cmp.Or(*flagIsolationCPU, millicores)
 	s.millicores = millicores
 	for _, nd := range s.cluster.Members {
 		s.cgroups = append(s.cgroups, limitMemoryAndPrepareCPU(t, nd, memory))

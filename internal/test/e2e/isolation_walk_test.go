@@ -23,6 +23,7 @@ var (
 	flagIsolationHeavy = flag.Duration("isolation.heavy", 6*time.Second, "minimum duration of the heaviest floods")
 	flagIsolationNodes = flag.Int("isolation.nodes", 1,
 		"number of nodes; with several, the tenants connect to a follower")
+	flagIsolationCPU      = flag.Int("isolation.millicores", 0, "CPU limit of each node, in place of the chart's request")
 	flagIsolationBinary   = flag.String("isolation.binary", "", "coordd binary, in place of a build of the working tree")
 	flagIsolationProfiles = flag.String("isolation.profiles", "",
 		"existing directory for the leader's CPU and heap profiles of each flood")

@@ -32,6 +32,7 @@ var layers = [][]part{
 	{{"pkg/server"}, {"pkg/client/coorddtest"}},
 	{{"internal/daemon"}},
 	{{"internal/gateway"}, {"internal/service"}, {"pkg/metrics"}},
+	{{"internal/admit"}},
 	{{"pkg/client"}, {"internal/natsserver"}, {"internal/machine"}, {"internal/audit"}, {"pkg/raft/node"}},
 	{{"internal/protocol"}, {"pkg/idgen/alloc"}, raftCore},
 	{{"api"}, {"pkg/client/lease"}, {"pkg/locks"}, {"pkg/idgen"}, base},

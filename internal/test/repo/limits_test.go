@@ -164,18 +164,18 @@ var limits = []struct {
 		{"Holders and waiters listed per lock, each", "internal/service/handler.maxShown", number, "the list is truncated; the counts include all"},
 		{"Requests in flight per client, excluding keepalives", "internal/service.ClientOutstanding", number, "`BUSY`"},
 		{"Requests in flight for all clients", "internal/service.Outstanding", number, "`BUSY` for namespaces above their share"},
-		{"Wait behind more than 32 requests of the same namespace", "internal/service/policy.maxQueueAge", times, "`BUSY`"},
-		{"The same for renewals and releases", "internal/service/policy.maxUpkeepAge", times, "`BUSY`"},
-		{"Requests that wait to be decoded, plus as much for keepalives", "internal/service.undecodedBytes", bytesOf, "`BUSY` for namespaces above their share"},
-		{"Large requests in flight per namespace, plus as much for keepalives", "internal/service.namespaceBytesInFlight", bytesOf, "`BUSY`"},
-		{"Large requests in flight for all namespaces", "internal/service.totalBytesInFlight", bytesOf, "`BUSY` for namespaces above their share"},
-		{"Extra room for large renewals and releases in flight", "internal/service.upkeepBytesInFlight", bytesOf, "`BUSY`"},
-		{"Administrative requests in flight", "internal/service.adminCalls", number, "`BUSY`"},
+		{"Wait behind more than 32 requests of the same namespace", "internal/admit/backlog.maxQueueAge", times, "`BUSY`"},
+		{"The same for renewals and releases", "internal/admit/backlog.maxUpkeepAge", times, "`BUSY`"},
+		{"Requests that wait to be decoded, plus as much for keepalives", "internal/admit.undecodedBytes", bytesOf, "`BUSY` for namespaces above their share"},
+		{"Large requests in flight per namespace, plus as much for keepalives", "internal/admit.namespaceBytesInFlight", bytesOf, "`BUSY`"},
+		{"Large requests in flight for all namespaces", "internal/admit.totalBytesInFlight", bytesOf, "`BUSY` for namespaces above their share"},
+		{"Extra room for large renewals and releases in flight", "internal/admit.upkeepBytesInFlight", bytesOf, "`BUSY`"},
+		{"Administrative requests in flight", "internal/admit.adminRequests", number, "`BUSY`"},
 		{"Client connections per embedded NATS server, given enough file descriptors", "internal/daemon.maxClientConns", number, "the largest namespace loses its newest connection; without `users`, the new one is rejected"},
 		{"File descriptors reserved for the node itself (at most half of all)", "internal/daemon.reservedDescriptors", number, ""},
 		{"HTTP connections per node", "internal/daemon.maxHTTPConns", number, "the largest namespace loses a connection, an idle one if possible"},
 		{"Waiting or streaming HTTP requests per node (at most three quarters of the connections; those that share a request count half)", "internal/daemon.maxLong", number, "`BUSY` for a namespace above its share"},
-		{"Memory per node for HTTP requests and responses above 8 KiB (at most a sixteenth of a cgroup memory limit)", "internal/gateway.maxBodyBytes", bytesOf, "a namespace above its share waits"},
+		{"Memory per node for HTTP requests and responses above 8 KiB (at most a sixteenth of a cgroup memory limit)", "internal/admit.maxBodyBytes", bytesOf, "a namespace above its share waits"},
 		{"Wait for that memory, or for a turn to decode or encode such a body", "internal/gateway.maxBodyWait", times, "`BUSY`"},
 		{"Concurrent HTTP logins per node, plus as many while all are in use", "internal/gateway.maxLogins", number, "the largest namespace loses a login; its waits and streams get `BUSY`"},
 		{"HTTP callers per node with their own request limit", "internal/gateway.maxCallers", number, "further addresses of a login share one limit, if their namespace is above its share"},
@@ -204,7 +204,8 @@ var limits = []struct {
 // noLimits matches constants that are named like limits but are not user-visible: cache and display
 // sizes, parts of other limits, and copies of a limit that is checked earlier.
 var noLimits = regexp.MustCompile(`^(?:internal/machine\.(?:MaxEndedTickets|maxResumes|minReplyBytes|MaxShown\w+)|` +
-	`internal/service\.(?:max(?:Buckets|Traces|IdleClients|Watched|SnapshotReaders|NamespaceWarnings|DefaultsRetry)|min(?:DefaultsRetry|CachedShards|Overdraft)|longest(?:Trace|Header|Pause))|` +
+	`internal/admit\.(?:maxBuckets|maxIdleClients|minOverdraft|longestPause)|` +
+	`internal/service\.(?:max(?:Traces|Watched|SnapshotReaders|NamespaceWarnings|DefaultsRetry)|min(?:DefaultsRetry|CachedShards)|longest(?:Trace|Header))|` +
 	`internal/service/handler\.(?:max(?:Explained|ListedOwners|ShownBytes|ShownNames)|minRetention|(?:longest|shortest)Window)|` +
 	`internal/service/missed\.maxPendingSpans|internal/natsserver\.max(?:PayloadBytes|PingsOut|CachedFailures)|internal/natsserver/access\.maxUserNameBytes|internal/protocol/retry\.maxSteps|internal/gateway\.max(?:FailingAddresses|Segments|KeptBody|Verified)|` +
 	`internal/daemon/datadir\.(?:(?:longest|shortest)DomainPeriod|MaxDefaultsBytes)|internal/daemon\.(?:maxPeerFrameBytes|minPeriod)|internal/cli\.(?:longest|shortest)Window|internal/cli\.longestPreview|` +
@@ -340,7 +341,7 @@ func TestReferenceLimits(t *testing.T) {
 		}
 	}
 	called := regexp.MustCompile(`^(?:[mM]ax|[mM]in|longest|shortest)[A-Z]`)
-	for _, dir := range []string{"internal/machine", "internal/service", "internal/service/handler", "internal/natsserver", "internal/natsserver/access", "internal/daemon/config", "internal/daemon", "internal/daemon/datadir", "internal/gateway", "internal/cli",
+	for _, dir := range []string{"internal/admit", "internal/machine", "internal/service", "internal/service/handler", "internal/natsserver", "internal/natsserver/access", "internal/daemon/config", "internal/daemon", "internal/daemon/datadir", "internal/gateway", "internal/cli",
 		"internal/base/files", "api/coordd/v1/subjects", "pkg/client", "pkg/idgen", "pkg/idgen/alloc"} {
 		for name := range c.in(dir) {
 			if from := dir + "." + name; called.MatchString(name) && !slices.Contains(documented, from) && !noLimits.MatchString(from) {

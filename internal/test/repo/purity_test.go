@@ -19,7 +19,7 @@ var pure = []string{
 	"api/coordd/v1/subjects", "pkg/client/lease", "pkg/idgen", "pkg/locks",
 	"pkg/raft", "pkg/raft/pipeline", "pkg/raft/quorum", "pkg/raft/storage/ledger", "pkg/raft/tracker",
 	"pkg/transport/udp/flow", "pkg/transport/udp/seal", "pkg/transport/udp/window",
-	"internal/gateway/hold", "internal/service/policy", "internal/machine", "internal/machine/ring",
+	"internal/admit/backlog", "internal/gateway/hold", "internal/service/policy", "internal/machine", "internal/machine/ring",
 	"internal/protocol/fenceset", "internal/protocol/health", "internal/protocol/session",
 	"internal/protocol/shard", "internal/protocol/shard/worker", "internal/protocol/version",
 	"internal/raft/bootstrap", "internal/raft/memberplan", "internal/raft/statehash", "internal/raft/versioncheck",

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/coordd/coordd/internal/admit/backlog"
 	replicated "github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/version"
 	"github.com/coordd/coordd/internal/raft/versioncheck"
@@ -40,11 +41,11 @@ type leadership struct {
 	stopped    bool // because NATS is unreachable
 	course     policy.Lifecycle
 	batcher    policy.Batcher[*message]
-	gate       policy.Gate[*message]
+	work       backlog.WorkQueue[*message]
 	awaited    policy.Awaited
-	admission  policy.Admission
+	admission  backlog.SessionLimit
 	stamps     policy.Stamps[*message]
-	inside     map[string]int // the commands of each tenant that have entered the gate
+	inside     map[string]int // the commands of each tenant that have started in the work queue
 	calls      int            // commands and timestamp requests in flight
 
 	running, ticking bool          // a flush is scheduled; a Tick is in flight
@@ -195,13 +196,13 @@ func (r *leadership) handle(m *message) {
 		r.reject([]*message{m}, raft.ErrBusy)
 	case m.cmd.OpensSession() && !r.admission.AdmitSession(r.n.clock()):
 		r.n.w.operated("new session shed")
-		r.later(r.n.virtual(policy.ShedDelay), func() { r.reject([]*message{m}, raft.ErrBusy) })
+		r.later(r.n.virtual(backlog.ShedDelay), func() { r.reject([]*message{m}, raft.ErrBusy) })
 	case m.count > 0:
 		one := *m // copied because it may be delivered twice, or to several leaders
 		r.stamps.Put(&one)
 		r.stamp()
 	default:
-		r.passGate(m)
+		r.awaitTurn(m)
 	}
 }
 
@@ -267,7 +268,7 @@ func (r *leadership) entry(calls []*message) {
 	}
 	if err != nil {
 		r.batcher.Finished()
-		r.leaveGate(calls)
+		r.leaveQueue(calls)
 		r.reject(calls, err)
 	}
 }
@@ -366,7 +367,7 @@ func (r *leadership) left(p *proposal) {
 	}
 	if p.calls != nil {
 		r.batcher.Finished()
-		r.leaveGate(p.calls)
+		r.leaveQueue(p.calls)
 		r.calls -= len(p.calls)
 		r.run()
 	}

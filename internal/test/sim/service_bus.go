@@ -3,9 +3,9 @@ package sim
 import (
 	"time"
 
+	"github.com/coordd/coordd/internal/admit/backlog"
 	replicated "github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/fenceset"
-	"github.com/coordd/coordd/internal/service/policy"
 )
 
 // bus simulates NATS for requests, responses and events. It tracks subscriptions and usually
@@ -42,7 +42,7 @@ type message struct {
 	http    *httpRequest
 	respond func(*response)
 	urgent  bool
-	cost    policy.Cost // in a leader's copy
+	cost    backlog.Cost // in a leader's copy
 }
 
 // NumCommands and Bytes implement policy.Call.

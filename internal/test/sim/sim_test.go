@@ -49,11 +49,11 @@ func TestSeedsWithForgottenResults(t *testing.T) {
 	}
 }
 
-// TestSeedsWithGates runs a few seeds whose leaders admit commands by their cost.
-func TestSeedsWithGates(t *testing.T) {
+// TestSeedsWithWorkQueues runs a few seeds whose leaders admit commands by their cost.
+func TestSeedsWithWorkQueues(t *testing.T) {
 	t.Parallel()
-	total := runSeeds(t, firstGateSeed, 6)
-	for _, op := range []string{"command waited at the gate", "command overtook another tenant"} {
+	total := runSeeds(t, firstWorkQueueSeed, 6)
+	for _, op := range []string{"command waited in the work queue", "command overtook another tenant"} {
 		if total.Ops[op] == 0 {
 			t.Errorf("the seeds produced no %q, want at least one", op)
 		}

@@ -1,4 +1,4 @@
-package policy
+package backlog
 
 import (
 	"testing"
@@ -9,25 +9,25 @@ import (
 	"github.com/coordd/coordd/internal/base/fair"
 )
 
-type gateCall struct {
+type queuedCall struct {
 	cost    Cost
 	takes   time.Duration
 	arrived time.Duration
 }
 
-func (c *gateCall) Cost() *Cost { return &c.cost }
+func (c *queuedCall) Cost() *Cost { return &c.cost }
 
-// gateModel is a Gate in front of one first-in, first-out stage, in virtual time.
-type gateModel struct {
-	gate    Gate[*gateCall]
-	stage   fair.FIFO[*gateCall]
+// queueModel is a WorkQueue in front of one first-in, first-out stage, in virtual time.
+type queueModel struct {
+	queue   WorkQueue[*queuedCall]
+	stage   fair.FIFO[*queuedCall]
 	now     time.Duration
-	overdue []*gateCall
+	overdue []*queuedCall
 }
 
-func (m *gateModel) put(cost Cost, takes time.Duration) *gateCall {
-	c := &gateCall{cost: cost, takes: takes, arrived: m.now}
-	if m.gate.Put(c, m.now) {
+func (m *queueModel) put(cost Cost, takes time.Duration) *queuedCall {
+	c := &queuedCall{cost: cost, takes: takes, arrived: m.now}
+	if m.queue.Put(c, m.now) {
 		m.stage.Push(c)
 	} else {
 		m.advance(cost.Tenant)
@@ -35,29 +35,29 @@ func (m *gateModel) put(cost Cost, takes time.Duration) *gateCall {
 	return c
 }
 
-func (m *gateModel) advance(tenant string) {
-	entered, overdue := m.gate.Advance(tenant, m.now)
-	m.stage.Push(entered...)
+func (m *queueModel) advance(tenant string) {
+	started, overdue := m.queue.Advance(tenant, m.now)
+	m.stage.Push(started...)
 	m.overdue = append(m.overdue, overdue...)
 }
 
-func (m *gateModel) process() *gateCall {
+func (m *queueModel) process() *queuedCall {
 	c := m.stage.Pop()
 	m.now += c.takes
 	c.cost.Measured = c.takes
-	m.gate.Done(c)
+	m.queue.Done(c)
 	m.advance(c.cost.Tenant)
 	return c
 }
 
-// Whatever the floods cost, a quiet tenant waits for a bounded time. The gate passes or rejects
+// Whatever the floods cost, a quiet tenant waits for a bounded time. The queue passes or rejects
 // every request, keeps each tenant's order, and forgets idle tenants.
-func TestGateBoundsTheWaitOfAQuietTenant(t *testing.T) {
+func TestWorkQueueBoundsTheWaitOfAQuietTenant(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var m gateModel
+		var m queueModel
 		floods := rapid.IntRange(1, 3).Draw(t, "floods")
 		sent := 0
-		longest := 2 * GateBudget
+		longest := 2 * WorkBudget
 		for _, tenant := range []string{"a", "b", "c"}[:floods] {
 			cost := Cost{Tenant: tenant, Nominal: searchCost, Volatile: rapid.Bool().Draw(t, "volatile")}
 			slowest := unknownCost
@@ -81,14 +81,14 @@ func TestGateBoundsTheWaitOfAQuietTenant(t *testing.T) {
 				t.Fatalf("the quiet tenant's request took %v, want at most %v", waited, longest)
 			}
 		}
-		if processed+len(m.overdue) != sent || len(m.gate.tenants) > 0 || m.gate.inside.Total() != 0 {
-			t.Fatalf("the gate passed %d and rejected %d of %d requests, and kept %d tenants, want all and none",
-				processed, len(m.overdue), sent, len(m.gate.tenants))
+		if processed+len(m.overdue) != sent || len(m.queue.tenants) > 0 || m.queue.running.Total() != 0 {
+			t.Fatalf("the queue passed %d and rejected %d of %d requests, and kept %d tenants, want all and none",
+				processed, len(m.overdue), sent, len(m.queue.tenants))
 		}
 	})
 }
 
-func TestGateShedsByAgeAndKeepsOrder(t *testing.T) {
+func TestWorkQueueShedsByAgeAndKeepsOrder(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		requests int
@@ -102,8 +102,8 @@ func TestGateShedsByAgeAndKeepsOrder(t *testing.T) {
 		{"a flood of releases", 100_000, 400 * time.Microsecond, true, true},
 		{"few requests during a stall", shortQueue, time.Minute, false, false},
 	} {
-		var m gateModel
-		var calls []*gateCall
+		var m queueModel
+		var calls []*queuedCall
 		for range c.requests {
 			calls = append(calls, m.put(Cost{Tenant: "a", Nominal: commandCost, Upkeep: c.upkeep}, c.takes))
 		}
@@ -113,30 +113,30 @@ func TestGateShedsByAgeAndKeepsOrder(t *testing.T) {
 			}
 		}
 		if shed := len(m.overdue) > 0; shed != c.shed {
-			t.Errorf("%s: the gate rejected %d requests, want rejections: %t", c.name, len(m.overdue), c.shed)
+			t.Errorf("%s: the queue rejected %d requests, want rejections: %t", c.name, len(m.overdue), c.shed)
 		}
 	}
 }
 
 // A commit between distant members takes long, but costs no processing time.
-func TestGateOpensForCheapRequests(t *testing.T) {
+func TestWorkQueueOpensForCheapRequests(t *testing.T) {
 	for _, cost := range []Cost{{Nominal: commandCost}, {Nominal: searchCost, Volatile: true}} {
-		var m gateModel
+		var m queueModel
 		for range 50_000 {
 			m.put(cost, commandCost)
 		}
 		for range 2000 {
 			m.process()
 		}
-		if got, want := m.stage.Len(), int(GateBudget/cost.Nominal)*9/10; got < want {
-			t.Errorf("%d requests like %+v are inside, want at least %d", got, cost, want)
+		if got, want := m.stage.Len(), int(WorkBudget/cost.Nominal)*9/10; got < want {
+			t.Errorf("%d requests like %+v are running, want at least %d", got, cost, want)
 		}
 	}
 }
 
-func TestGateRemembersExpensiveRequestsDuringCheapResends(t *testing.T) {
+func TestWorkQueueRemembersExpensiveRequestsDuringCheapResends(t *testing.T) {
 	const expensive, resends = 10 * time.Millisecond, 2000
-	var m gateModel
+	var m queueModel
 	cost := Cost{Nominal: searchCost, Volatile: true}
 	for _, run := range []struct {
 		requests int
@@ -149,7 +149,7 @@ func TestGateRemembersExpensiveRequestsDuringCheapResends(t *testing.T) {
 	for range 20 + resends {
 		m.process()
 	}
-	if work := time.Duration(m.stage.Len()) * expensive; work > 2*GateBudget {
-		t.Errorf("%v of work is inside after the resends, want at most %v", work, 2*GateBudget)
+	if work := time.Duration(m.stage.Len()) * expensive; work > 2*WorkBudget {
+		t.Errorf("%v of work is running after the resends, want at most %v", work, 2*WorkBudget)
 	}
 }

@@ -1,4 +1,4 @@
-package policy
+package backlog
 
 import (
 	"time"
@@ -41,12 +41,12 @@ func (c *Cost) addSearch(a *machine.Acquire) {
 	}
 }
 
-// Cost describes a request to a Gate.
+// Cost describes a request to a WorkQueue.
 type Cost struct {
 	Tenant string
 	Upkeep bool
 	// Volatile is true if the state can make the request a thousand times as expensive. The number of
-	// such requests inside starts at two, and doubles as they prove cheap.
+	// such requests that run starts at two, and doubles as they prove cheap.
 	Volatile bool
 	Nominal  time.Duration
 	Measured time.Duration // the processing time; set before Done

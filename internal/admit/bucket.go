@@ -1,4 +1,4 @@
-package service
+package admit
 
 import (
 	"math"
@@ -17,26 +17,6 @@ const (
 	minOverdraft = 4
 )
 
-// rank is the priority of a request at a rate limit.
-type rank uint8
-
-const (
-	newRequest rank = iota
-	pausedRequest
-	laterStep
-)
-
-// rankOf decodes verb.ThrottledHeader.
-func rankOf(header string) rank {
-	switch header {
-	case "":
-		return newRequest
-	case verb.ThrottledStep:
-		return laterStep
-	}
-	return pausedRequest
-}
-
 // bucket is a token bucket with a one-second burst. Each rejected request is assigned its own turn,
 // so that one retry suffices. That retry may overdraw the bucket by another burst, which later
 // requests repay. The zero value is full.
@@ -46,15 +26,16 @@ type bucket struct {
 	turn   time.Time // the earliest turn that is not assigned
 }
 
-// charge admits a request and returns 0, or returns the pause until the request's turn.
-func (b *bucket) charge(cost int, perSecond float64, r rank, now time.Time) (pause time.Duration) {
+// charge admits a request and returns 0, or returns the pause until the request's turn. throttled
+// is the value of verb.ThrottledHeader.
+func (b *bucket) charge(cost int, perSecond float64, throttled string, now time.Time) (pause time.Duration) {
 	b.refill(perSecond, now)
 	available := b.tokens
-	if r == pausedRequest {
+	if throttled != "" {
 		available += max(minOverdraft, perSecond)
 	}
 	// One token suffices, so that a batch larger than the burst can pass.
-	if available >= 1 || r == laterStep {
+	if available >= 1 || throttled == verb.ThrottledStep {
 		b.tokens -= float64(cost)
 		return 0
 	}

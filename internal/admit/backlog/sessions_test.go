@@ -1,4 +1,4 @@
-package policy
+package backlog
 
 import (
 	"testing"
@@ -6,7 +6,7 @@ import (
 )
 
 // admitted returns how many of 100 simultaneous new sessions are admitted.
-func admitted(a *Admission, now time.Duration) (n int) {
+func admitted(a *SessionLimit, now time.Duration) (n int) {
 	for range 100 {
 		if a.AdmitSession(now) {
 			n++
@@ -15,8 +15,8 @@ func admitted(a *Admission, now time.Duration) (n int) {
 	return n
 }
 
-func TestAdmissionShedsSessionsWhileRenewalsAreSlow(t *testing.T) {
-	var a Admission
+func TestSessionLimitShedsSessionsWhileRenewalsAreSlow(t *testing.T) {
+	var a SessionLimit
 	now := time.Minute
 	expect := func(when string, want int) {
 		t.Helper()

@@ -1,6 +1,7 @@
-package service
+package admit
 
 import (
+	"maps"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,27 +14,22 @@ const (
 	maxIdleClients = 8192
 	// floodRequests is the maximum number of rejections sent to a client per floodWindow. A client
 	// that exceeds it is evidently not waiting for responses. Rejecting a request costs as much as
-	// serving it, so the service drops the excess requests until the client slows down.
+	// serving it, so the node drops the excess requests until the client slows down.
 	floodRequests = 1000
 	floodWindow   = 200 * time.Millisecond
-	// backlogThreshold is the queue depth, per verb, above which requests are attributed to their
-	// clients for flood detection.
-	backlogThreshold = pendingMessages / 8
 )
 
-// clientLimiter bounds each client's requests in flight, so that a client that does not wait for
+// clients bounds each client's requests in flight, so that a client that does not wait for
 // responses cannot starve the others.
-type clientLimiter struct {
-	maxInFlight int64 // requests in flight per client
+type clients struct {
+	floods atomic.Pointer[map[string]*client] // clients that recently flooded, by name
 
-	floods atomic.Pointer[map[string]*clientLimit] // clients that recently flooded, by name
-
-	mu       sync.Mutex
-	byClient map[string]*clientLimit
+	mu     sync.Mutex
+	byName map[string]*client
 }
 
-// clientLimit is the state of one client.
-type clientLimit struct {
+// client is the state of one client.
+type client struct {
 	name     string
 	inFlight atomic.Int64
 
@@ -45,13 +41,6 @@ type clientLimit struct {
 	flood      bool
 	sent       int // requests received during a flood
 	allowed    int // number of requests allowed per window during a flood
-}
-
-func newClientLimiter(l *Limits) *clientLimiter {
-	return &clientLimiter{
-		maxInFlight: int64(l.ClientOutstanding),
-		byClient:    make(map[string]*clientLimit),
-	}
 }
 
 // NATS clients generate 22-character inbox tokens, whose first 12 characters are constant within a
@@ -78,34 +67,41 @@ func clientOf(inbox string) string {
 	return inbox
 }
 
-// acquire counts a request and reports whether the client is within its limit. The caller must
-// call release exactly once in either case.
-func (s *clientLimiter) acquire(inbox string) (*clientLimit, bool) {
-	s.mu.Lock()
-	x := s.byClient[clientOf(inbox)]
-	if x == nil {
-		if len(s.byClient) >= maxIdleClients {
-			s.evictIdle()
-		}
-		x = &clientLimit{name: strings.Clone(clientOf(inbox))}
-		s.byClient[x.name] = x
+// admitsClient counts a request for its client, unless the request is exempt or already counted.
+func (c *Controller) admitsClient(t *Ticket) bool {
+	if t.client != nil || t.Priority == Keepalive || t.Verb.ForOperators() {
+		return true
 	}
-	open := x.inFlight.Add(1) // must hold the mutex, because an idle client may be evicted
-	s.mu.Unlock()
-	limit := s.maxInFlight
-	if strings.HasPrefix(x.name, imported) {
+	var inFlight int64
+	t.client, inFlight = c.clients.acquire(clientOf(t.Inbox))
+	limit := int64(c.cfg.ClientRequests)
+	if strings.HasPrefix(t.Inbox, imported) {
 		limit *= importedClients
 	}
-	return x, open <= limit
+	return inFlight <= limit && (t.Behind <= longBacklog || !t.client.recordBacklog(t.Arrived))
+}
+
+func (s *clients) acquire(name string) (x *client, inFlight int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	x = s.byName[name]
+	if x == nil {
+		if len(s.byName) >= maxIdleClients {
+			maps.DeleteFunc(s.byName, func(_ string, x *client) bool { return x.inFlight.Load() == 0 })
+		}
+		x = &client{name: strings.Clone(name)}
+		s.byName[x.name] = x
+	}
+	return x, x.inFlight.Add(1) // under the mutex, because an idle client may be evicted
 }
 
 // recordRejection counts a rejection and reports whether to notify the client.
-func (s *clientLimiter) recordRejection(x *clientLimit, now time.Time) bool {
+func (s *clients) recordRejection(x *client, now time.Time) bool {
 	report, began := x.recordRejection(now)
 	if began {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		floods := map[string]*clientLimit{x.name: x}
+		floods := map[string]*client{x.name: x}
 		if old := s.floods.Load(); old != nil {
 			for name, other := range *old {
 				if other.isFlooding() {
@@ -118,11 +114,11 @@ func (s *clientLimiter) recordRejection(x *clientLimit, now time.Time) bool {
 	return report
 }
 
-// shouldDrop counts a request by its reply subject, and reports whether it is an excess request
-// from a flooding client and should be dropped.
-func (s *clientLimiter) shouldDrop(reply []byte) bool { return s.shouldDropAt(reply, time.Now()) }
+// ShouldDrop counts a request by its reply subject, and reports whether it is an excess request
+// from a flooding client. The caller then discards the request without parsing it.
+func (c *Controller) ShouldDrop(reply []byte) bool { return c.clients.shouldDrop(reply, time.Now()) }
 
-func (s *clientLimiter) shouldDropAt(reply []byte, now time.Time) bool {
+func (s *clients) shouldDrop(reply []byte, now time.Time) bool {
 	floods := s.floods.Load()
 	if floods == nil {
 		return false
@@ -132,32 +128,11 @@ func (s *clientLimiter) shouldDropAt(reply []byte, now time.Time) bool {
 	return x != nil && x.shouldDrop(now)
 }
 
-func (s *clientLimiter) evictIdle() {
-	for name, x := range s.byClient {
-		if x.inFlight.Load() == 0 {
-			delete(s.byClient, name)
-		}
-	}
-}
-
-func (x *clientLimit) release() {
-	if x != nil {
-		x.inFlight.Add(-1)
-	}
-}
-
-// charge is bucket.charge for one request of the client.
-func (x *clientLimit) charge(perSecond float64, r rank, now time.Time) time.Duration {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.bucket.charge(1, perSecond, r, now)
-}
-
 // advanceWindow resets the counters when the window has elapsed. A flood continues as long as the
 // client exceeds its allowance. The allowance doubles in each window until a request is rejected
 // again. This is safe because a client that does not wait for responses is harmless as long as the
 // node keeps up.
-func (x *clientLimit) advanceWindow(now time.Time) {
+func (x *client) advanceWindow(now time.Time) {
 	if now.Sub(x.since) < floodWindow {
 		return
 	}
@@ -174,7 +149,7 @@ func (x *clientLimit) advanceWindow(now time.Time) {
 
 // recordBacklog counts a request received while the queue is backlogged, and reports whether the
 // client has sent too many of them.
-func (x *clientLimit) recordBacklog(now time.Time) bool {
+func (x *client) recordBacklog(now time.Time) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.advanceWindow(now)
@@ -184,7 +159,7 @@ func (x *clientLimit) recordBacklog(now time.Time) bool {
 
 // recordRejection counts a rejection. It reports whether to notify the client and whether this
 // rejection starts a flood.
-func (x *clientLimit) recordRejection(now time.Time) (report, began bool) {
+func (x *client) recordRejection(now time.Time) (report, began bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.advanceWindow(now)
@@ -198,7 +173,7 @@ func (x *clientLimit) recordRejection(now time.Time) (report, began bool) {
 	return report, began
 }
 
-func (x *clientLimit) shouldDrop(now time.Time) bool {
+func (x *client) shouldDrop(now time.Time) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.advanceWindow(now)
@@ -209,7 +184,7 @@ func (x *clientLimit) shouldDrop(now time.Time) bool {
 	return x.sent > x.allowed
 }
 
-func (x *clientLimit) isFlooding() bool {
+func (x *client) isFlooding() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.flood

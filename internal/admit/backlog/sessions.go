@@ -1,4 +1,4 @@
-package policy
+package backlog
 
 import "time"
 
@@ -14,22 +14,16 @@ const (
 	// overloadAdmitInterval is the interval at which an overloaded leader still admits a new session.
 	overloadAdmitInterval = 50 * time.Millisecond
 
-	// ShedDelay is how long a leader waits before it rejects a new session. Clients retry a BUSY
+	// ShedDelay is how long a leader waits before it rejects a request. Clients retry a BUSY
 	// response within milliseconds, so an immediate one would increase the load. The delay is
 	// shorter than the timeout of a client's attempt.
 	ShedDelay = 200 * time.Millisecond
 )
 
-// ShedDelayFor returns ShedDelay for a body of the given size. The largest wait a second, because
-// receiving a retry can cost more than serving the request.
-func ShedDelayFor(bytes int) time.Duration {
-	return min(ShedDelay+time.Duration(bytes)*8*time.Microsecond, time.Second)
-}
-
-// Admission decides whether a leader admits new sessions. Every session adds renewals for as long
+// SessionLimit decides whether a leader admits new sessions. Every session adds renewals for as long
 // as it lives, so a leader that falls behind with renewals must stop adding sessions, or all of
 // them expire together. The zero value is the state of a new leader.
-type Admission struct {
+type SessionLimit struct {
 	slow         int           // consecutive slow keepalives
 	slowUntil    time.Duration // when slow becomes obsolete
 	backlogUntil time.Duration
@@ -43,31 +37,33 @@ func SlowRenewal(keepaliveWindow, electionTimeout time.Duration) time.Duration {
 }
 
 // Renewed records that the leader has responded to keepalives.
-func (a *Admission) Renewed(now time.Duration, keepalives int, slow bool) {
-	if !slow || now >= a.slowUntil {
-		a.slow = 0
+func (l *SessionLimit) Renewed(now time.Duration, keepalives int, slow bool) {
+	if !slow || now >= l.slowUntil {
+		l.slow = 0
 	}
 	if slow {
-		a.slow = a.slow + keepalives
-		a.slowUntil = now + overloadMemory
+		l.slow = l.slow + keepalives
+		l.slowUntil = now + overloadMemory
 	}
 }
 
 // Backlogged records that many keepalives are waiting to be decoded.
-func (a *Admission) Backlogged(now time.Duration) { a.backlogUntil = now + ShedDelay }
+func (l *SessionLimit) Backlogged(now time.Duration) { l.backlogUntil = now + ShedDelay }
 
 // Recovered reports whether the state admits every session, like the zero value.
-func (a *Admission) Recovered(now time.Duration) bool { return now >= max(a.slowUntil, a.backlogUntil) }
+func (l *SessionLimit) Recovered(now time.Duration) bool {
+	return now >= max(l.slowUntil, l.backlogUntil)
+}
 
 // AdmitSession reports whether to admit a request that opens a session.
-func (a *Admission) AdmitSession(now time.Duration) bool {
-	overloaded := now < a.backlogUntil || a.slow >= slowRenewals && now < a.slowUntil
+func (l *SessionLimit) AdmitSession(now time.Duration) bool {
+	overloaded := now < l.backlogUntil || l.slow >= slowRenewals && now < l.slowUntil
 	if !overloaded {
 		return true
 	}
-	if now < a.nextAdmitAt {
+	if now < l.nextAdmitAt {
 		return false
 	}
-	a.nextAdmitAt = now + overloadAdmitInterval
+	l.nextAdmitAt = now + overloadAdmitInterval
 	return true
 }
