@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"net/http/httptest"
 	"net/url"
 	"os"
@@ -102,6 +103,16 @@ func TestCertificateLogin(t *testing.T) {
 			c.expect(401, listLocks, header)
 		}
 		n.expectNATSLogin(t, sending(valid), "billing", "wrong", nats.ErrAuthorization)
+	})
+	t.Run("shared operation", func(t *testing.T) {
+		const body = `{"operations":[{"method":"POST","path":"/locks/shared?namespace=billing"}]}`
+		c := n.dial(t, valid)
+		c.send("POST /api/v1/operations", "Content-Type: application/json", fmt.Sprint("Content-Length: ", len(body)))
+		_, err := io.WriteString(c.conn, body)
+		testenv.Must(t, err)
+		if got := readBody(t, c.receive()); !strings.Contains(got, `"status":200`) {
+			t.Errorf("POST /operations returned %s, want an operation with status 200", got)
+		}
 	})
 	t.Run("names of two users", func(t *testing.T) {
 		both := n.ca.Issue(t, time.Hour, billingName, reportsName)

@@ -23,7 +23,7 @@ type CertificateLogin struct {
 // readCertificateLogin sets the login of a request without an Authorization header from its client
 // certificate, if there is one.
 func (c *call) readCertificateLogin() error {
-	if _, explicit := c.r.Header["Authorization"]; explicit || c.g.cfg.CertificateLogin == nil {
+	if len(c.r.Header["Authorization"]) > 0 || c.g.cfg.CertificateLogin == nil {
 		return nil
 	}
 	login, err := c.g.cfg.CertificateLogin(c.r)
