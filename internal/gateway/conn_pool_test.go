@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -117,6 +118,39 @@ func TestCallersAreBoundedAndSwept(t *testing.T) {
 	if r.call("b", "192.0.2.3", "GET /locks").x == r.call("b", "192.0.2.4", "GET /locks").x {
 		t.Error("two addresses of a tenant within its share have one caller, want one each")
 	}
+}
+
+func TestIdleLoginExpiresAfterItsOwnTimeout(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		// The logins stay pending, because a NATS server does not run in virtual time.
+		g := New(Config{Connect: func(Login, ...nats.Option) (*nats.Conn, error) {
+			<-t.Context().Done()
+			return nil, nats.ErrNoServers
+		}})
+		defer g.Close()
+		p := &g.callers
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		for _, user := range []string{"first", "second"} {
+			login := Login{User: user}
+			if _, err := p.acquire(canceled, &attempt{login: login, key: p.keyOf(login)}); err != context.Canceled {
+				t.Fatalf("acquire returned %v, want %v", err, context.Canceled)
+			}
+			time.Sleep(time.Second)
+		}
+		time.Sleep(g.cfg.KeepCaller - 3*time.Second)
+		for elapsed, want := range []int{2, 1, 0} {
+			synctest.Wait()
+			p.mu.Lock()
+			got := len(p.all)
+			p.mu.Unlock()
+			if got != want {
+				t.Errorf("the gateway has %d logins after %d s, want %d", got, 59+elapsed, want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
 }
 
 func TestLockHolderConnectsWhenLoginsAreExhausted(t *testing.T) {

@@ -388,12 +388,13 @@ func (p *callers) end(x *loginConn) {
 	x.streams.close()
 }
 
-// sweepLocked schedules a sweep that closes idle connections.
+// sweepLocked schedules a sweep for the time at which the oldest idle connection expires.
 func (p *callers) sweepLocked() {
 	if p.sweep != nil || p.idle.Len() == 0 || p.closed {
 		return
 	}
-	p.sweep = time.AfterFunc(p.g.cfg.KeepCaller, func() {
+	oldest := p.idle.Front().Value.(*loginConn)
+	p.sweep = time.AfterFunc(p.g.cfg.KeepCaller-time.Since(oldest.since), func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.sweep = nil
