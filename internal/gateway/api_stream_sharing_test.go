@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -71,5 +72,41 @@ func TestManyMemberStreamsShareOneWatch(t *testing.T) {
 	}
 	if got := (<-conns).NumSubscriptions(); got > streams/2 {
 		t.Errorf("%d streams have %d subscriptions, want at most %d", streams, got, streams/2)
+	}
+}
+
+func TestBusyLoginClosesUnusedNotificationConnection(t *testing.T) {
+	t.Parallel()
+	r := readyNode(t)
+	var mu sync.Mutex
+	var latest *nats.Conn
+	connect := func(login gateway.Login, opts ...nats.Option) (nc *nats.Conn, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		latest, err = r.ConnectAs(login, opts...)
+		return latest, err
+	}
+	g := gateway.New(gateway.Config{Connect: connect, KeepCaller: time.Millisecond, Timeout: nodetest.RequestTimeout})
+	server := httptest.NewServer(g)
+	defer server.Close()
+	defer g.Close()
+	address := server.Listener.Addr().String()
+	openStream(t, address, "/members/events", "").expect("STATE") // keeps the login in use
+	requests := latest
+	for _, name := range []string{"a", "b"} {
+		stream := openStream(t, address, "/locks/"+name+"/events", "").position()
+		mu.Lock()
+		notifications := latest
+		mu.Unlock()
+		acquire(t, r, "/locks/"+name+"?ttl=1h")
+		stream.expect("GRANTED")
+		if notifications == requests || notifications.IsClosed() {
+			t.Fatalf("the stream of %s has no connection for notifications, want an open one", name)
+		}
+		stream.close()
+		testenv.Eventually(t, "the connection for notifications to close", notifications.IsClosed)
+	}
+	if requests.IsClosed() {
+		t.Error("the gateway closed the connection for requests, want it open while a stream uses it")
 	}
 }

@@ -123,7 +123,7 @@ func (p *callers) callerOf(conn *loginConn, key callerKey) (*caller, error) {
 		}
 		if t.all == nil {
 			t.all = make(map[callerKey]*caller)
-			t.sweep = time.AfterFunc(p.g.cfg.KeepCaller, func() { p.sweepCallers(t) })
+			t.sweep = time.AfterFunc(p.g.cfg.KeepCaller, func() { p.sweepCallers(conn) })
 		}
 		x = &caller{loginConn: conn, client: cl, tenant: key.tenant}
 		t.all[key] = x
@@ -168,8 +168,11 @@ func (t *callerTable) clients() (all []*client.Client) {
 	return all
 }
 
-// sweepCallers closes the callers that were idle since the last sweep.
-func (p *callers) sweepCallers(t *callerTable) {
+// sweepCallers closes the callers that were idle since the last sweep, and an unused connection for
+// notifications.
+func (p *callers) sweepCallers(conn *loginConn) {
+	defer conn.closeNotifications()
+	t := &conn.table
 	var idle []*caller
 	t.mu.Lock()
 	for key, x := range t.all {

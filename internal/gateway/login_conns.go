@@ -385,7 +385,7 @@ func (p *callers) end(x *loginConn) {
 	}
 	p.closeCallers(&x.table)
 	x.nc.Close()
-	x.streams.close()
+	x.closeNotifications()
 }
 
 // sweepLocked schedules a sweep for the time at which the oldest idle connection expires.

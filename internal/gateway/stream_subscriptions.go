@@ -16,7 +16,7 @@ import (
 // streamTable holds what the streams of one login share. Logins share nothing, so NATS authorizes
 // each of them.
 type streamTable struct {
-	dial sync.Once
+	dialing sync.Mutex // guards nc; acquire it before mu
 	// nc carries the notifications, which would delay the responses to renewals on the login's main
 	// connection. It is that connection if NATS has rejected a second one.
 	nc *nats.Conn
@@ -56,30 +56,41 @@ func (s signal) raise() {
 	}
 }
 
-// notificationConn returns the login's connection for notifications, and opens it on first use.
+// notificationConn returns the login's connection for notifications, and opens it if necessary.
 func (c *call) notificationConn() *nats.Conn {
 	x := c.x.loginConn
 	t := &x.streams
-	t.dial.Do(func() {
+	t.dialing.Lock()
+	defer t.dialing.Unlock()
+	if t.nc == nil && !x.nc.IsClosed() {
 		onError := func(_ *nats.Conn, _ *nats.Subscription, err error) { t.dropDenied(err) }
 		// Without this connection the streams would only poll, so the login must start over.
 		onClose := func(nc *nats.Conn) {
 			x.closeWith(nc)
 			x.nc.Close()
 		}
-		nc, err := c.g.callers.dial(c.login, nats.ErrorHandler(onError), nats.ClosedHandler(onClose))
+		nc, err := c.g.callers.dial(c.login, nats.ErrorHandler(onError), nats.ClosedHandler(onClose),
+			nats.NoCallbacksAfterClientClose())
 		if err != nil {
 			nc = x.nc
 		}
 		t.nc = nc
-	})
+	}
 	return cmp.Or(t.nc, x.nc) // nil if the login has been closed
 }
 
-func (t *streamTable) close() {
-	t.dial.Do(func() {}) // waits for a connection attempt
-	if t.nc != nil {
+// closeNotifications closes the connection for notifications, unless the login is open and has a
+// subscription.
+func (x *loginConn) closeNotifications() {
+	t := &x.streams
+	t.dialing.Lock()
+	defer t.dialing.Unlock()
+	t.mu.Lock()
+	unused := len(t.subscriptions) == 0
+	t.mu.Unlock()
+	if t.nc != nil && t.nc != x.nc && (unused || x.nc.IsClosed()) {
 		t.nc.Close()
+		t.nc = nil
 	}
 }
 
