@@ -61,7 +61,7 @@ func parseFlags(args []string, usage io.Writer) (*plan, error) {
 	fs.DurationVar(&p.JIT, "jit", 30*time.Second, "warm-up time of each new Java client and its cluster")
 	fs.BoolVar(&p.keep, "keep", false,
 		"keep each system's cluster for all rounds, and let the systems take turns after each cell")
-	fs.StringVar(&p.Profile, "profile", "", "directory for CPU profiles of the client and the leader in each Java cell")
+	fs.StringVar(&p.Profile, "profile", "", "directory for CPU profiles of the client and the leader in each Java cell, and in each rate of coordd")
 	fs.BoolVar(&p.StartAtLeader, "start-at-leader", false,
 		"connect coordd's busy Go clients to the leader at once, so that a short warm-up suffices")
 	fs.IntVar(&p.Losses, "losses", 1, "leader losses per round in a sigterm, sigkill or sigstop cell")

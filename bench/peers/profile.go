@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/pprof"
 	"strconv"
+	"time"
 )
 
 // profiledJVMs returns the process IDs of the client and, if it is a JVM, the leader.
@@ -36,12 +39,47 @@ func (w *worker) startRecorders() error {
 	return nil
 }
 
+// profileBase returns the start of the paths of a cell's profiles.
+func (w *worker) profileBase(c cell) (string, error) {
+	name := fmt.Sprintf("%s-%s-%d-round%d-", w.System, c.Workload, c.Count, w.Round)
+	return filepath.Join(w.Profile, name), os.MkdirAll(w.Profile, 0o755)
+}
+
+// profileRate starts CPU profiles of coordd's leader and of its clients in this process, if the plan
+// asks for profiles.
+func (w *worker) profileRate(ctx context.Context, c cell, dur time.Duration) (end func() error, err error) {
+	server, ok := w.sys.(interface {
+		saveCPUProfile(int, float64, string) error
+	})
+	if w.Profile == "" || !ok {
+		return func() error { return nil }, nil
+	}
+	leader, err := w.sys.Leader(ctx)
+	if err != nil || leader < 0 {
+		return nil, errors.Join(errors.New("failed to find the leader"), err)
+	}
+	base, err := w.profileBase(c)
+	if err != nil {
+		return nil, err
+	}
+	var client bytes.Buffer
+	if err := pprof.StartCPUProfile(&client); err != nil {
+		return nil, err
+	}
+	saved := make(chan error, 1)
+	go func() { saved <- server.saveCPUProfile(leader, dur.Seconds(), base+"leader.pprof") }()
+	return func() error {
+		pprof.StopCPUProfile()
+		return errors.Join(os.WriteFile(base+"client.pprof", client.Bytes(), 0o644), <-saved)
+	}, nil
+}
+
 // profileJava measures a run while it records CPU profiles of the client and the leader.
 func (w *worker) profileJava(ctx context.Context, c cell, run scriptRun) (Result, error) {
-	if err := os.MkdirAll(w.Profile, 0o755); err != nil {
+	base, err := w.profileBase(c)
+	if err != nil {
 		return Result{}, err
 	}
-	base := filepath.Join(w.Profile, fmt.Sprintf("%s-%s-%d-round%d-", w.System, c.Workload, c.Count, w.Round))
 	jvms := w.profiledJVMs()
 	for _, pid := range jvms {
 		err := jcmd(pid, "JFR.start", "name=peerbench", "settings=profile", "jdk.ExecutionSample#period=2ms")

@@ -4,6 +4,9 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -175,6 +178,30 @@ func TestConnectionLimitGrowsWithTheWaitsThatFit(t *testing.T) {
 		w.affordableLong(c.waits)
 		if got := w.usage.Capacity; got != c.want {
 			t.Errorf("with %d bytes and %d waits, the limit is %d connections, want %d", c.memory, c.waits, got, c.want)
+		}
+	}
+}
+
+// The test is not parallel, because it keeps all CPUs busy.
+func TestFullListenerYieldsToOpenConnections(t *testing.T) {
+	var stop atomic.Bool
+	var busy sync.WaitGroup
+	defer busy.Wait()
+	defer stop.Store(true)
+	for range 8 * runtime.GOMAXPROCS(0) {
+		busy.Go(func() {
+			for !stop.Load() {
+				runtime.Gosched()
+			}
+		})
+	}
+	w := newConnLimiter(1, 0)
+	for i := range 3 {
+		conn, _ := net.Pipe()
+		began := time.Now()
+		w.onStateChange(conn, http.StateNew)
+		if took := time.Since(began); took < acceptDelay {
+			t.Errorf("a full and busy listener accepted connection %d after %v, want at least %v", i, took, acceptDelay)
 		}
 	}
 }

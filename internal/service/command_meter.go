@@ -2,8 +2,8 @@ package service
 
 import "time"
 
-// commandMeter measures how long each command of an entry takes, so that the gates can attribute
-// the time to its tenant. It is owned by the applier goroutine.
+// commandMeter measures how long each command of an entry takes, so that the work queues can
+// attribute the time to its tenant. It is owned by the applier goroutine.
 type commandMeter struct {
 	began    time.Time
 	ends     []time.Duration // of each command, since began; the first is the start

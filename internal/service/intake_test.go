@@ -43,6 +43,7 @@ func (r *intakeRig) decode(*call, *nats.Msg) *coorddv1.Error { return nil }
 func (r *intakeRig) execute(c *call) {
 	time.Sleep(r.takes)
 	r.handled = append(r.handled, c.ticket.Inbox)
+	r.s.admission.Release(&c.ticket)
 }
 
 func (r *intakeRig) shed(*call, *admit.Rejection) {

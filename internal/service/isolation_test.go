@@ -191,6 +191,21 @@ func TestRepeatedKeepalivesDelayNoOtherSession(t *testing.T) {
 		b.send(ignored, "session.keepalive", "{"+flooding+"}")
 	}
 	b.send(ignored, "session.keepalive", "{"+other+"}")
+	b.queued("session.keepalive")
+	batcher := b.s.leadership.Load().batcher
+	batcher.mu.Lock()
+	waiting := batcher.work[handler.Renewal].Drain()
+	batcher.mu.Unlock()
+	for _, c := range waiting {
+		if c.renews != 1 {
+			t.Errorf("the keepalive of session %d waits behind the flood, want it to start at once", c.renews)
+		}
+		c.queue = nil
+		b.s.responder.drop(c)
+	}
+	if t.Failed() {
+		return
+	}
 	proposed := func(session uint64) bool {
 		return b.s.sm.renewals.NeedsList(session, fenceset.None)
 	}
