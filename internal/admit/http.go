@@ -55,7 +55,8 @@ func NewHTTP(memoryLimit uint64, maxWaits int, affordable func(used int) int) *H
 	return h
 }
 
-// Enter counts a request, and paces it if its tenant is a cause of the load. Pass the lease to Leave.
+// Enter counts a request, and paces it if its tenant is a cause of the load. Call Leave afterwards, and
+// release the lease.
 func (h *HTTP) Enter(ctx context.Context, tenant string, p Priority) (arrival Lease) {
 	if h.requests.Add(1) <= busyRequests {
 		return Lease{}
@@ -72,10 +73,7 @@ func (h *HTTP) Enter(ctx context.Context, tenant string, p Priority) (arrival Le
 }
 
 // Leave ends a request that Enter has counted.
-func (h *HTTP) Leave(arrival Lease) {
-	h.requests.Add(-1)
-	arrival.Release()
-}
+func (h *HTTP) Leave() { h.requests.Add(-1) }
 
 // Pace lets only a few of a tenant's goroutines through in each round of the scheduler, so that a
 // burst queues here, and not in front of the other tenants' goroutines.

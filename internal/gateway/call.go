@@ -47,6 +47,7 @@ type call struct {
 	reassigned   bool           // x is a second caller, because the body named another tenant
 	priority     admit.Priority // the route's; admitBody raises that of a batch
 	slot         *admit.Slot    // nil unless the request has counted as a wait or a stream
+	arrival      admit.Lease    // see admit.HTTP.Enter
 	memory, turn admit.Lease    // see admitBody
 	payload      admit.Lease    // see reservePayload
 
@@ -133,7 +134,8 @@ func (c *call) serve() (err error) {
 			return c.route.tokenDenial()
 		}
 	}
-	defer c.g.limits.Leave(c.g.limits.Enter(c.ctx, c.tenant, c.priority))
+	c.arrival = c.g.limits.Enter(c.ctx, c.tenant, c.priority)
+	defer c.g.limits.Leave()
 	if err := c.readInput(); err != nil {
 		return err
 	}

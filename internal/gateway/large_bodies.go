@@ -178,4 +178,5 @@ func (c *call) releaseLeases() {
 	c.turn.Release()
 	c.memory.Release()
 	c.payload.Release()
+	c.arrival.Release()
 }

@@ -55,6 +55,7 @@ func (s *Service) newCall(by role, m *message) *call {
 	msg.Data = document.Normalize(msg.Data)
 	c := &call{role: by, trace: traceOf(msg), locate: msg.Header.Get(verb.LocateHeader) != ""}
 	c.Verb = m.verb
+	c.Namespace = m.tenant // for the audit record of a request that is never decoded
 	c.JSON = document.IsJSON(msg.Data)
 	c.Urgent = msg.Header.Get(verb.UrgentHeader) != ""
 	c.ticket = admit.Ticket{
