@@ -131,4 +131,3 @@ func routesOf(members []raft.Member, self raft.MemberID) ([]string, error) {
 	slices.Sort(routes)
 	return slices.Compact(routes), err
 }
-
