@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -25,7 +26,7 @@ const (
 	SmallRequestBytes = 512
 	// adminRequests limits the administrative requests in flight.
 	adminRequests = 16
-	// longBacklog is the number of queued messages of one namespace and verb that indicates a flood.
+	// longBacklog is the number of queued messages of one namespace and priority that indicates a flood.
 	longBacklog = 1024
 )
 
@@ -151,7 +152,7 @@ func (c *Controller) Reject(l *Limit, t *Ticket) *Rejection {
 	if l == ClientRate {
 		rate = c.cfg.ClientRate
 	}
-	busy := coorddv1.NewError(coorddv1.CodeBusy, fmt.Sprintf(l.Message, c.cfg.Node, t.Tenant, rate))
+	busy := coorddv1.NewError(coorddv1.CodeBusy, fmt.Sprintf(l.Message, c.cfg.Node, cmp.Or(t.Tenant, "*"), rate))
 	if l.Rate {
 		verb.WithReason(busy, verb.ReasonRateLimit).Details.ExpiresIn = durationpb.New(t.pause)
 	}

@@ -1,9 +1,9 @@
 // Package admit decides which requests a node serves under overload.
 //
 // [PriorityOf] gives each request its priority. limits.go lists the limits in the order in which a
-// request passes them, and every rejection comes from a row of that table. [HTTP] has the limits of
-// the gateway, and [Controller] those of the node that executes the request. The limits that tenants
-// share follow the rule of package fair.
+// request passes them, with the message of each. [HTTP] has the pools of the gateway, and [Controller]
+// applies the limits of the node that executes the request. The limits that tenants share follow the
+// rule of package fair.
 //
 // The package only decides. Its callers send the rejections, because only they know whether the node
 // still leads.

@@ -25,8 +25,8 @@ var (
 	// At the gateway:
 	Operations  = add(Limit{Message: "too many shared operations" + aboveShare})
 	Logins      = add(Limit{Message: "too many distinct logins on this node"})
-	LargeBodies = add(Limit{Message: "too many large requests and responses" + aboveShare})
 	Connections = add(Limit{Message: "this namespace exceeds its share of the node's HTTP connections"})
+	LargeBodies = add(Limit{Message: "too many large requests and responses" + aboveShare})
 	Payloads    = add(Limit{Message: "too many requests with large metadata or values" + aboveShare, Delayed: true})
 	Waits       = add(Limit{Message: "too many waiting or streaming requests" + aboveShare, Delayed: true})
 	StreamReads = add(Limit{Message: "too many streams of this namespace are reading on this node"})
@@ -50,7 +50,7 @@ var (
 		Delayed: true, admits: (*Controller).admitsRequest})
 	Work = add(Limit{Message: "namespace %[2]s sends more requests than node %[1]s can serve",
 		Delayed: true})
-	Proposals = add(Limit{Message: "leader %[1]s is overloaded"})
+	Proposals = add(Limit{Message: "leader %[1]s is overloaded: its log accepts no more entries"})
 
 	// An administrative request passes only this limit.
 	AdminRequests = add(Limit{Message: "leader %[1]s has too many admin requests in flight"})

@@ -20,9 +20,14 @@ func TestManualListsTheLimitsInOrder(t *testing.T) {
 		t.Fatalf("the manual lists %d limits, want %d", len(rows), len(Limits))
 	}
 	for i, l := range Limits {
-		phrase, delayed := rows[i][1], strings.TrimSpace(rows[i][2]) != ""
-		if !strings.Contains(l.Message, phrase) || delayed != l.Delayed {
-			t.Errorf("row %d has %q and a delay: %t, want a part of %q and %t", i+1, phrase, delayed, l.Message, l.Delayed)
+		phrase, delayed := strings.Replace(rows[i][1], "NAME", "%[2]s", 1), strings.TrimSpace(rows[i][2]) != ""
+		if delayed != l.Delayed {
+			t.Errorf("row %q has a delay: %t, want %t", phrase, delayed, l.Delayed)
+		}
+		for _, other := range Limits {
+			if got := strings.Contains(other.Message, phrase); got != (other == l) {
+				t.Errorf("row %q matches %q: %t, want only a match of %q", phrase, other.Message, got, l.Message)
+			}
 		}
 	}
 }

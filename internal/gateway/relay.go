@@ -32,7 +32,7 @@ func (c *call) beginRelay() error {
 			c.relay.Prioritize()
 		}
 	}
-	if c.priority != admit.Release { // a release continues without its caller
+	if c.priority != admit.Release { // a verb that releases continues without its caller
 		c.relay.Caller = c.r.Context()
 	}
 	c.ctx = c.options.Init(c.ctx, func(o *callopt.Options) { o.Relay = &c.relay })

@@ -57,7 +57,7 @@ func (s *Service) newCall(by role, m *message) *call {
 	c.Verb = m.verb
 	c.Namespace = m.tenant // for the audit record of a request that is never decoded
 	c.JSON = document.IsJSON(msg.Data)
-	c.Urgent = msg.Header.Get(verb.UrgentHeader) != ""
+	c.Urgent = m.urgent
 	c.ticket = admit.Ticket{
 		Verb:      m.verb,
 		Tenant:    m.tenant,

@@ -34,7 +34,7 @@ func TestStalledLeaderBoundsResentBatches(t *testing.T) {
 	mixed, inbox := b.Inbox()
 	b.send(inbox, "batch", fmt.Sprintf(
 		`{%s,"commands":[{"verb":"lock.release","name":"held","seq":2,"body":{"fence":%q}},%s]}`, s, fence, acquires))
-	b.queued("batch")
+	b.request("batch", `{"lock.release`).Coded(t, "BAD_REQUEST") // like queued, for the same priority
 
 	b.node.resume()
 	var response object

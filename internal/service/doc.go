@@ -1,4 +1,4 @@
-// Package service is the NATS request pipeline of a node: admit, batch, propose, reply.
+// Package service is the NATS request pipeline of a node: decode, admit, batch, propose, respond.
 //
 // A request arrives through subscriptions.go, which derives its subjects from package verb. It
 // waits for its turn in intake.go. admission.go has package handler decode it, and package admit

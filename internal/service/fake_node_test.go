@@ -281,7 +281,7 @@ func (b *bench) request(subject, body string) object {
 }
 
 // queued waits until the service has handled every request sent to subject. It relies on one
-// goroutine handling them in order and rejecting a malformed request immediately.
+// goroutine handling those of one priority in order, and rejecting a malformed request immediately.
 func (b *bench) queued(subject string) {
 	b.T.Helper()
 	b.request(subject, `{`).Coded(b.T, "BAD_REQUEST")

@@ -28,12 +28,14 @@ type message struct {
 	verb     *verb.Spec
 	tenant   string // the namespace; "" if it is invalid, and for operators
 	priority admit.Priority
+	urgent   bool // the message has verb.UrgentHeader
 	behind   int  // the number of messages that wait after this one in its flow
 	shed     bool // reject the message without decoding it
 }
 
 func (s *Service) newMessage(v *verb.Spec, msg *nats.Msg) message {
-	m := message{msg: msg, verb: v, priority: admit.PriorityOf(admit.Traits{Verb: v, Body: msg.Data})}
+	m := message{msg: msg, verb: v, urgent: msg.Header.Get(verb.UrgentHeader) != ""}
+	m.priority = admit.PriorityOf(admit.Traits{Verb: v, Urgent: m.urgent, Body: msg.Data})
 	rest, isClient := strings.CutPrefix(s.trimPrefix(msg.Subject), subjects.ClientPrefix)
 	if ns, _, _ := strings.Cut(rest, "."); isClient && subjects.CheckNamespace(ns) == nil {
 		m.tenant = ns
@@ -55,11 +57,11 @@ type intake struct {
 	shedExcess time.Duration
 }
 
-// intakeFlow identifies the messages that stay in order. Batches with keepalives overtake the others.
+// intakeFlow identifies the messages that stay in order. A flood of many verbs gets no more turns than
+// a flood of one.
 type intakeFlow struct {
-	tenant    string
-	verb      *verb.Spec
-	keepalive bool
+	tenant   string
+	priority admit.Priority
 }
 
 type waitingMessage struct {
@@ -101,8 +103,7 @@ func (in *intake) receive(msg *nats.Msg) {
 		in.tryShed(m) // or drop it, like a full queue
 		return
 	}
-	flow := intakeFlow{m.tenant, m.verb, m.priority == admit.Keepalive}
-	in.flows.Flow(flow).Push(waitingMessage{m, time.Now(), memory})
+	in.flows.Flow(intakeFlow{m.tenant, m.priority}).Push(waitingMessage{m, time.Now(), memory})
 	in.waiting++
 }
 

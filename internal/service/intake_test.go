@@ -1,7 +1,6 @@
 package service
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -87,15 +86,19 @@ func TestIntakeTakesTurnsAndBoundsBytes(t *testing.T) {
 	})
 }
 
-func TestBacklogOfOneVerbDelaysNoOtherVerb(t *testing.T) {
+// Neither another namespace nor a release waits for a turn of each verb of a flood.
+func TestFloodOfManyVerbsGetsOneTurn(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newIntakeRig(time.Microsecond)
-		r.send(500, "a", verb.LockAcquire, "acquire", nil)
-		r.send(1, "a", verb.LockRelease, "release", nil)
+		for _, v := range []*verb.Spec{verb.LockAcquire, verb.LockTake, verb.ElectionCampaign, verb.SessionOpen} {
+			r.send(100, "flood", v, "flood", nil)
+		}
+		r.send(1, "flood", verb.LockRelease, "release", nil)
+		r.send(1, "other", verb.LockAcquire, "other", nil)
 		r.finish()
-		if at := slices.Index(r.handled, "release"); at != 1 {
-			t.Errorf("the intake handled the release after %d acquires, want after one", at)
+		if first := strings.Join(r.handled[:3], ","); first != "flood,release,other" {
+			t.Errorf("the intake first handled %q, want one message of the flood and then the two others", first)
 		}
 	})
 }

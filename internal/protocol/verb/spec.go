@@ -51,7 +51,7 @@ type Spec struct {
 	Named     bool // the subject ends with a name
 	Session   Session
 	Batchable bool // allowed inside a batch
-	Upkeep    bool // renews or releases; exempt from the namespace rate, and limited separately by the gateway
+	Upkeep    bool // renews or releases; see admit.PriorityOf
 	Audit     bool // the leader and the gateway record each request in the audit log
 
 	// Since is the version of the first release with the verb. A cluster whose version limit is at
