@@ -51,6 +51,8 @@ class ProfileTest(ClusterTest):
         self.assertRaisesRegex(coordd.CoorddError, "IP address mismatch", by_ip.lock, self.name)
 
     def test_absolute_host_name_matches_the_certificate(self) -> None:
+        if os.environ.get("COORDD_TEST_PROFILE") == "plain":
+            self.skipTest("the plain profile has no host name and no certificate")
         resolve = socket.getaddrinfo
 
         def resolve_absolute(host, *rest):  # only some systems resolve "localhost."
