@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -14,14 +15,24 @@ import (
 // Options are the protojson options for all JSON documents.
 var Options = protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true}
 
+// scratch has room for most documents. protojson would otherwise allocate several times their size.
+type scratch [8 << 10]byte
+
+var scratches = sync.Pool{New: func() any { return new(scratch) }}
+
+// spareBytes lets a caller append a field, such as the cluster ID, without a copy.
+const spareBytes = 64
+
 // From returns the JSON document of m in field order, omitting the fields named in without.
 func From(m proto.Message, without ...string) (json.RawMessage, error) {
-	b, err := Options.Marshal(m)
+	buffer := scratches.Get().(*scratch)
+	defer scratches.Put(buffer)
+	b, err := Options.MarshalAppend(buffer[:0], m)
 	if err != nil {
 		return nil, fmt.Errorf("failed to encode response: %w", err)
 	}
 	var out bytes.Buffer
-	out.Grow(len(b))
+	out.Grow(len(b) + spareBytes)
 	if err := json.Compact(&out, b); err != nil { // protojson randomizes its white space
 		return nil, fmt.Errorf("failed to encode response: %w", err)
 	}
