@@ -73,6 +73,7 @@ func sessionEvents(c *call) error {
 		if err != nil {
 			return none, reject(coorddv1.CodeNotLeader, "this node failed to read the session: %v", err)
 		}
+		size = len(f.pushed) * eventOverhead // the update includes these
 		for _, e := range found.Recent {
 			size += eventOverhead + proto.Size(e)
 		}
@@ -118,15 +119,15 @@ func (f *sessionFeed) read(ctx context.Context, _ string, after *position) (upda
 	pushed := f.drain(nil, eventsPerTurn)
 	if f.checked && after != nil && !overflowed {
 		if got := eventsAfter(after.number, pushed); len(got.events) > 0 && !got.gap {
-			got.more = len(f.pushed) > 0
 			return f.deliver(got), nil
 		}
 	}
 	found, err := f.replica(ctx)
-	pushed = f.drain(pushed, pushedEvents)
+	if err == nil {
+		return f.complete(after, f.drain(pushed, pushedEvents), found), nil
+	}
+	pushed = f.drain(pushed, eventsPerTurn-len(pushed))
 	switch {
-	case err == nil:
-		return f.complete(after, pushed, found), nil
 	case !transient(err) || len(pushed) == 0:
 		return update{}, err
 	case after == nil:
@@ -166,8 +167,9 @@ func startBefore(pushed []*coorddv1.Event, last uint64) uint64 {
 	return last
 }
 
-// deliver records whether an update contains the session's last event.
+// deliver records whether an update contains the session's last event, and whether more are buffered.
 func (f *sessionFeed) deliver(got update) update {
+	got.more = len(f.pushed) > 0
 	f.ended = f.ended || slices.ContainsFunc(got.events, func(e event) bool {
 		return e.kind == coorddv1.Event_SESSION_EXPIRED.String()
 	})

@@ -75,8 +75,9 @@ func TestSessionFeed(t *testing.T) {
 // A thousand streams of one busy session must not each keep a copy of its backlog.
 func TestSessionFeedReadsABacklogInSmallUpdates(t *testing.T) {
 	t.Parallel()
-	const backlog = pushedEvents - 1
+	const backlog = pushedEvents
 	f := &sessionFeed{pushed: make(chan *coorddv1.Event, pushedEvents), checked: true}
+	f.replica = func(context.Context) (SessionEvents, error) { return SessionEvents{}, errLargeBodies }
 	for seq := range uint64(backlog) {
 		f.push(&coorddv1.Event{EventSeq: seq + 1})
 	}
