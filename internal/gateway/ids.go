@@ -126,6 +126,9 @@ type snowflakeSources struct {
 	clients []*client.Client
 }
 
+// idsPerTurn is how many snowflakes a request generates before it yields the CPU.
+const idsPerTurn = 256
+
 // snowflakes generates n IDs from a pool. The worker stays leased while the login's connection is
 // open and the generator is in use.
 func (c *call) snowflakes(ctx context.Context, pool, format string, n int) ([]string, error) {
@@ -140,6 +143,9 @@ func (c *call) snowflakes(ctx context.Context, pool, format string, n int) ([]st
 	}
 	ids := make([]string, n)
 	for i := range ids {
+		if i%idsPerTurn == idsPerTurn-1 {
+			c.g.limits.Pace(ctx, c.tenant)
+		}
 		id, err := source.Next(ctx)
 		if err != nil {
 			return nil, err
