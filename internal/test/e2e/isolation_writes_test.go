@@ -154,8 +154,12 @@ func lockEntries() []floodEntry {
 			c.hit(c.ownName(), held.with(fields{"value": longValue}))
 		}}, verb.ElectionProclaim),
 
-		forVerbs(floodEntry{fixture: emptyFixture, round: sends(longName("barrier/", 0), fields{"parties": 10_000})},
-			verb.BarrierWait),
+		forVerbs(floodEntry{fixture: emptyFixture, round: func(c *floodCaller) {
+			c.hit(longName("barrier/", 0), fields{"parties": 10_000})
+			if c.round%8 == 7 { // on a fast machine, the session's ended waits would fill the quota
+				c.closeSession()
+			}
+		}}, verb.BarrierWait),
 		forVerbs(floodEntry{fixture: emptyFixture, round: func(c *floodCaller) {
 			c.hit(longName("latch/", 0), nil)
 			c.call(verb.LockCancel, longName("latch/", 0), fields{"ticket": c.session.seq})
