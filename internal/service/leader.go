@@ -25,6 +25,7 @@ type leadership struct {
 	timestamps *timestampOracle
 	members    *memberMonitor
 	progress   *progressTracker
+	delayed    delayedRejections
 
 	serving atomic.Bool // whether Serving was applied more recently than NotServing
 	stopped bool        // stopped serving because NATS was lost

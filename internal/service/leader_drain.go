@@ -92,7 +92,7 @@ func (r *leadership) startTap() *routeTap {
 			s.cfg.Logger.Warn("failed to restore the NATS route permissions", "error", err)
 		}
 	}
-	t.queue = make(chan *nats.Msg, 2*pendingMessages)
+	t.queue = make(chan *nats.Msg, pendingMessages/4)
 	r.tap.Store(t)
 	if t.sub, err = s.conns[connCommands].Load().ChanSubscribe(root+".>", t.queue); err != nil {
 		s.cfg.Logger.Warn(warning, "error", err)

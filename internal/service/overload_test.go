@@ -89,6 +89,27 @@ func TestEventStormIsFlushedOnStop(t *testing.T) {
 	}
 }
 
+// A flood of callers that ignore their responses must not fill the memory with delayed rejections.
+func TestDelayedRejectionsAreBounded(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	r := &leadership{s: b.s, ctx: t.Context()}
+	shed := func() {
+		c := &call{Request: handler.Request{Verb: verb.LockGet}, ticket: admit.Ticket{Verb: verb.LockGet}}
+		r.shed(c, b.s.admission.Reject(admit.Undecoded, &c.ticket))
+	}
+	r.delayed.waiting = make([]delayedRejection, maxDelayed) // no goroutine sends these
+	shed()
+	if got := b.inFlight(); got != 0 {
+		t.Fatalf("a full queue delayed %d more rejections, want 0", got)
+	}
+	r.delayed.waiting = nil
+	for range 1000 {
+		shed()
+	}
+	testenv.Eventually(t, "all rejections to be sent", func() bool { return b.inFlight() == 0 })
+}
+
 // Other requests never block a keepalive, through either the in-flight limit or the namespace's
 // rate limit.
 func TestKeepalivesAreNotRejectedUnderOtherLoad(t *testing.T) {

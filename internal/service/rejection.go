@@ -1,6 +1,7 @@
 package service
 
 import (
+	"sync"
 	"time"
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
@@ -42,24 +43,68 @@ func (r *leadership) upgradeError(v *verb.Spec) *coorddv1.Error {
 	return handler.NeedsUpgrade(v)
 }
 
-// shed implements role. It drops the call if another node may lead.
+// shed implements role.
 func (r *leadership) shed(c *call, rejection *admit.Rejection) {
-	s := r.s
 	c.failed = rejection.Err
-	send := func() {
-		if r.mayReject() {
-			s.responder.respond(c)
-		} else {
-			s.responder.drop(c)
-		}
+	// The audit record needs the payload, which must not stay in memory.
+	if !rejection.Delayed || c.audit != nil || !r.delayRejection(c) {
+		r.sendRejection(c)
 	}
-	if !rejection.Delayed || c.audit != nil { // the audit record needs the payload, which must not stay in memory
-		send()
-		return
+}
+
+// sendRejection drops the call if another node may lead.
+func (r *leadership) sendRejection(c *call) {
+	if r.mayReject() {
+		r.s.responder.respond(c)
+	} else {
+		r.s.responder.drop(c)
+	}
+}
+
+// maxDelayed limits the rejections that wait. Only callers that ignore their responses cause more.
+const maxDelayed = 16 << 10
+
+// delayedRejections holds the calls that wait for backlog.ShedDelay. One goroutine sends them: a timer
+// for each would start thousands of goroutines ahead of the other tenants' requests.
+type delayedRejections struct {
+	mu      sync.Mutex
+	waiting []delayedRejection // the goroutine runs while this is not empty
+}
+
+type delayedRejection struct {
+	call *call
+	due  time.Time
+}
+
+// delayRejection queues a rejection, unless the queue is full.
+func (r *leadership) delayRejection(c *call) bool {
+	d := &r.delayed
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.waiting) >= maxDelayed {
+		return false
 	}
 	c.Reset()
-	s.admission.Hold(&c.ticket)
-	time.AfterFunc(backlog.ShedDelay, send)
+	r.s.admission.Hold(&c.ticket)
+	d.waiting = append(d.waiting, delayedRejection{c, time.Now().Add(backlog.ShedDelay)})
+	if len(d.waiting) == 1 {
+		go r.sendDelayed()
+	}
+	return true
+}
+
+func (r *leadership) sendDelayed() {
+	d := &r.delayed
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for ; len(d.waiting) > 0; d.waiting = d.waiting[1:] {
+		next := d.waiting[0]
+		d.mu.Unlock()
+		time.Sleep(time.Until(next.due))
+		r.sendRejection(next.call)
+		d.mu.Lock()
+	}
+	d.waiting = nil
 }
 
 // failAll responds to calls with e, or drops them if e is nil.

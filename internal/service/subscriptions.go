@@ -1,7 +1,6 @@
 package service
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -13,11 +12,9 @@ import (
 )
 
 const (
-	// pendingMessages is the capacity of an intake's queue. An intake never blocks, so only a flood can
-	// fill its queue.
-	pendingMessages = 16 << 10
-	// pendingKeepalives is larger, because all sessions renew at the same time after an outage.
-	pendingKeepalives = 64 << 10
+	// pendingMessages is the capacity of an intake's queue. A full queue drops the messages of all
+	// namespaces, so it must hold what a flood delivers while the intake waits for a CPU.
+	pendingMessages = 128 << 10
 	// pendingAdmin is the capacity for operators, whose messages stay in order.
 	pendingAdmin = 1024
 	// unsubscribeTimeout is how long a deposed leader waits for the server to end its subscriptions.
@@ -46,8 +43,11 @@ func (s *Service) newRequestQueues() {
 	for _, v := range verb.All() {
 		key := queueOf(v)
 		if s.queues[key] == nil {
-			capacity := map[int]int{connFirst: pendingKeepalives, connInternal: pendingAdmin}[key.conn]
-			s.queues[key] = make(chan *nats.Msg, cmp.Or(capacity, pendingMessages))
+			capacity := pendingMessages
+			if key.conn == connInternal {
+				capacity = pendingAdmin
+			}
+			s.queues[key] = make(chan *nats.Msg, capacity)
 		}
 		for _, sub := range s.subscriptionsOf(v, "") {
 			s.verbs[sub.Subject] = v

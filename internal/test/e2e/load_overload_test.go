@@ -32,7 +32,7 @@ var (
 	flagBusyLoops     = flag.Int("load.busy", 2, "busy loops that compete with the nodes for CPU")
 	flagNice          = flag.Int("load.nice", 0, "niceness of the nodes during the overload")
 	flagPhase         = flag.Duration("load.phase", 5*time.Minute, "time limit for all holders, and then for all newcomers, to acquire their locks")
-	flagBinary        = flag.String("load.binary", "", "coordd binary for the overload test, in place of a build of the working tree")
+	flagBinary        = flag.String("load.binary", "", "coordd binary for the tests with three nodes, in place of a build of the working tree")
 )
 
 // holderDialers is the number of holders that connect concurrently.
@@ -42,11 +42,7 @@ const holderDialers = 32
 // leader is killed, and busy loops compete for the CPU. Each client has its own connection, session
 // and lock. Holders share their processes with newcomers, so the clients are overloaded too.
 func TestLoadOverload(t *testing.T) {
-	bin := *flagBinary
-	if bin == "" {
-		bin = buildBinary(t)
-	}
-	c := newClusterWith(t, testenv.Plain(), bin, 3)
+	c := newClusterWith(t, testenv.Plain(), loadBinary(t), 3)
 	c.Configure("--election-timeout-min", flagElection.String(), "--election-timeout-max", (2 * *flagElection).String())
 	for _, nd := range c.Members {
 		nd.Wrapper = []string{"nice", "-n", fmt.Sprint(*flagNice)}

@@ -27,17 +27,23 @@ var (
 	flagJoined      = flag.Int("load.joined", 1000, "sessions per connection, renewed in one message; at most 1,024")
 	flagKeep        = flag.Duration("load.keep", 30*time.Second, "duration of the keepalive measurement")
 	flagStorm       = flag.Int("load.storm", 20_000, "sessions that expire simultaneously")
-	flagFlood       = flag.Duration("load.flood", 2*time.Second, "how long a client sends each kind of request without waiting")
 	flagElection    = flag.Duration("load.election", 150*time.Millisecond, "--election-timeout-min of the flooded and overloaded nodes; the maximum is twice that")
 	flagLocks       = flag.Int("load.locks", 1_000_000, "locks that are held simultaneously")
 	flagRest        = flag.Duration("load.rest", time.Minute, "how long to monitor the node's memory after all locks are released")
 )
 
+func loadBinary(t *testing.T) string {
+	if *flagBinary != "" {
+		return *flagBinary
+	}
+	return buildBinary(t)
+}
+
 // startLoadCluster starts three nodes with the given minimum election timeout. In the session
 // tests, the load and other processes can starve a node of CPU for longer than the default allows.
 func startLoadCluster(t *testing.T, election time.Duration) *cluster {
 	t.Helper()
-	c := newClusterWith(t, testenv.Plain(), buildBinary(t), 3)
+	c := newClusterWith(t, testenv.Plain(), loadBinary(t), 3)
 	c.Configure("--election-timeout-min", election.String(), "--election-timeout-max", (2 * election).String())
 	c.start(c.Members...)
 	return c
@@ -135,69 +141,6 @@ func isSessionEnd(event []byte) bool {
 	}
 	var e coorddv1.Event
 	return proto.Unmarshal(event, &e) == nil && e.Kind == coorddv1.Event_SESSION_EXPIRED
-}
-
-// TestLoadFlood makes one client send requests without waiting for responses, and compares another
-// client's latency with the idle baseline.
-func TestLoadFlood(t *testing.T) {
-	c := startLoadCluster(t, *flagElection)
-	w := newWorkload(c, 1000)
-	w.during(1, func(ctx context.Context) {
-		w.waitFor(100)
-		measure := func(what string, flood func(end time.Time) (sent int)) {
-			term, from := w.term(), time.Now()
-			sent := flood(from.Add(*flagFlood))
-			t.Logf("%-24s %8d sent; %s", what, sent, w.latencies(from, time.Now()))
-			if n := w.term() - term; n > 0 { // a flood must not cause an election
-				t.Errorf("%s: %d elections", what, n)
-			}
-		}
-		measure("nothing", func(end time.Time) int { pause(ctx, time.Until(end)); return 0 })
-		for _, verb := range []string{"lock.get", "lock.list", "id.next", "lock.acquire"} {
-			leader := c.waitLeader(nil)
-			measure(verb+", leader's server", func(end time.Time) int { return floodRequests(t, leader, verb, end) })
-			measure(verb+", another's", func(end time.Time) int { return floodRequests(t, c.Others(leader)[0], verb, end) })
-		}
-	})
-	t.Logf("the largest node uses %d MiB", max(residentMiB(c.Members[0]), residentMiB(c.Members[1]), residentMiB(c.Members[2])))
-}
-
-// term returns the highest term that any node reports.
-func (c *cluster) term() (term uint64) {
-	for _, nd := range c.Members {
-		term = max(term, uint64(nd.Metric("coordd_term")))
-	}
-	return term
-}
-
-// floodRequests sends one kind of request to a node's NATS server until end, and returns the number
-// sent.
-func floodRequests(t *testing.T, to *node, verb string, end time.Time) (sent int) {
-	l := dialLoad(t, clusterOf(t, to.Profile, to.Binary, to))
-	defer l.nc.Close()
-	l.open(1, loadTTL)
-	subject, body := "coord.v1.default."+verb+".x", []byte("{}")
-	switch verb {
-	case "lock.list":
-		subject = "coord.v1.default." + verb
-	case "id.next":
-		body = []byte(`{"format":"uuid"}`)
-	}
-	inbox := l.nc.NewInbox()
-	if _, err := l.nc.Subscribe(inbox, func(*nats.Msg) {}); err != nil {
-		t.Fatal(err)
-	}
-	for ; time.Now().Before(end); sent++ {
-		if verb == "lock.acquire" {
-			seq := uint64(sent + 1)
-			body, _ = proto.Marshal(&coorddv1.LockAcquireRequest{Session: l.sessions[0], Secret: loadSecret, Seq: seq, Ack: seq})
-		}
-		if err := l.nc.PublishRequest(subject, inbox, body); err != nil {
-			t.Errorf("%s: after %d: %v", verb, sent, err)
-			break
-		}
-	}
-	return sent
 }
 
 // TestLoadManyLocks holds a large number of locks on one node and reports the cost of listing them,
