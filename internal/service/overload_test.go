@@ -18,8 +18,8 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv"
 )
 
-// A response that becomes ready during a burst of thousands of events does not wait for all of
-// them, and each session's events stay in order.
+// A response does not wait for thousands of events of another namespace, and each session's events
+// stay in order.
 func TestResponsesOvertakeEventStorm(t *testing.T) {
 	t.Parallel()
 	const sessions, each, ready = 4000, 5, 3000
@@ -30,8 +30,8 @@ func TestResponsesOvertakeEventStorm(t *testing.T) {
 		received := c.Interest
 		c.Interest = func(subject string) bool {
 			if strings.Contains(subject, ".evt.") && events.Add(1) == ready {
-				a.finish(&call{Request: handler.Request{Verb: verb.LockAcquire, Namespace: "default", JSON: true},
-					class: handler.Command, ticket: admit.Ticket{Tenant: "default", Inbox: "inbox.v1.default.answer"}, failed: handler.BadRequest("late")})
+				a.finish(&call{Request: handler.Request{Verb: verb.LockAcquire, Namespace: "other", JSON: true},
+					class: handler.Command, ticket: admit.Ticket{Tenant: "other", Inbox: "inbox.v1.default.answer"}, failed: handler.BadRequest("late")})
 				a.entry(nil, []machine.Event{{Namespace: "default", Session: 1, Seq: each + 1, Kind: machine.EventLost}})
 			}
 			return received(subject)

@@ -18,13 +18,12 @@ import (
 
 // responder encodes and publishes responses and events off the applier goroutine. Scans have their
 // own goroutine. On each goroutine, the tenants and classes take turns. A namespace's responses to
-// commands and its events stay in order, except that responses overtake a burst of events.
+// commands and its events stay in order.
 type responder struct {
 	s            *Service
 	work, scans  jobQueue
 	drainExpired atomic.Bool // the service is stopping and its drain timeout has expired
 	formats      eventFormats
-	bursts       map[string]int // jobs of burstClass by namespace; owned by the work goroutine
 	wg           sync.WaitGroup
 }
 
@@ -32,12 +31,11 @@ type responder struct {
 // pkg/client's default timeout.
 const scanTimeout = 10 * time.Second
 
-// eventChunk is the number of events that may be published ahead of pending responses: about a
-// millisecond of work.
+// eventChunk is the number of events in one turn: about a millisecond of work.
 const eventChunk = 256
 
 func newResponder(s *Service) *responder {
-	r := &responder{s: s, bursts: make(map[string]int)}
+	r := &responder{s: s}
 	r.work.signal = make(chan struct{}, 1)
 	r.scans.signal = make(chan struct{}, 1)
 	r.formats.reset()
@@ -68,9 +66,12 @@ func (r *responder) stillAwaited(c *call) bool {
 }
 
 // turn processes a job for about turnLength, and returns the rest.
-func (r *responder) turn(key flowKey, j job, began time.Time) job {
-	if len(j.events) > 0 {
-		return job{events: r.publishEvents(key, j.events)}
+func (r *responder) turn(j job, began time.Time) job {
+	if n := min(len(j.events), eventChunk); n > 0 {
+		for i := range n {
+			r.publishEvent(&j.events[i])
+		}
+		return job{events: j.events[n:]}
 	}
 	for now := began; len(j.calls) > 0 && now.Sub(began) < turnLength; {
 		c := j.calls[0]
@@ -102,28 +103,6 @@ func (r *responder) step(c *call) (finished bool) {
 	}
 	r.complete(c)
 	return true
-}
-
-// publishEvents publishes up to eventChunk events of a namespace, and returns the rest. It moves a
-// burst to another flow, so that thousands of sessions expiring together delay no response.
-func (r *responder) publishEvents(key flowKey, events []machine.Event) (rest []machine.Event) {
-	// Later events follow the burst, to keep each session's events in order.
-	if key.class != burstClass && (len(events) > eventChunk || r.bursts[key.tenant] > 0) {
-		r.bursts[key.tenant]++
-		r.work.put(flowKey{key.tenant, burstClass}, job{events: events})
-		return nil
-	}
-	n := min(len(events), eventChunk)
-	for i := range n {
-		r.publishEvent(&events[i])
-	}
-	if key.class == burstClass && n == len(events) {
-		r.bursts[key.tenant]--
-		if r.bursts[key.tenant] == 0 {
-			delete(r.bursts, key.tenant)
-		}
-	}
-	return events[n:]
 }
 
 // entry queues the responses for an applied entry, and then its events. It is called on the applier

@@ -24,9 +24,6 @@ type flowKey struct {
 	class  handler.Class
 }
 
-// burstClass is the class of events that come in bulk, which a tenant's responses may overtake.
-const burstClass = handler.NumClasses
-
 // jobQueue divides one goroutine among flows. The work queues bound its length, so put never blocks.
 type jobQueue struct {
 	mu     sync.Mutex
@@ -43,7 +40,7 @@ func (q *jobQueue) put(key flowKey, j job) {
 }
 
 // run gives turns to jobs until the queue is closed and empty. turn returns the rest of the job.
-func (q *jobQueue) run(turn func(key flowKey, j job, began time.Time) job) {
+func (q *jobQueue) run(turn func(j job, began time.Time) job) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for {
@@ -60,7 +57,7 @@ func (q *jobQueue) run(turn func(key flowKey, j job, began time.Time) job) {
 		first := *f.First()
 		q.mu.Unlock()
 		began := time.Now()
-		rest := turn(f.Key, first, began)
+		rest := turn(first, began)
 		took := time.Since(began)
 		q.mu.Lock()
 		*f.First() = rest
