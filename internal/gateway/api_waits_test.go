@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -97,7 +98,7 @@ func TestMetricsDoNotCountDisconnectAsTimeout(t *testing.T) {
 	})
 }
 
-// The rejection is immediate, and other requests continue.
+// The rejection is delayed by a second, and other requests continue.
 func TestWaitsBeyondLimitAreRejected(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))
@@ -133,8 +134,12 @@ func TestWaitsBeyondLimitAreRejected(t *testing.T) {
 	for what, want := range map[string]int{"POST /locks/few?wait=1h": 429, "GET /locks/few/events": 429, "GET /locks/few": 200,
 		"POST /locks/free": 200, "POST /locks/few?wait=0ms": 423} {
 		method, path, _ := strings.Cut(what, " ")
+		began := time.Now()
 		if got := ask(t.Context(), method, path); got != want {
 			t.Errorf("%s beside %d waits: %d, want %d", what, most, got, want)
+		}
+		if took := time.Since(began); want == 429 && took < time.Second {
+			t.Errorf("%s was rejected after %v, want at least 1s", what, took)
 		}
 	}
 	cancel()

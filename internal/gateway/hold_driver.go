@@ -135,8 +135,8 @@ func (c *call) run(spec hold.Spec, respond func(*hold.Result) error) error {
 		}
 	} else if err == nil {
 		err = asError(d.result.Err)
-		if displaced && key != nil && d.confirmCancel() {
-			err = errDisplaced
+		if displaced && (codeOf(err) == coorddv1.CodeBusy || key != nil && d.confirmCancel()) {
+			err = errDisplaced // unlike the result, it has the delay
 		}
 	}
 	if d.request.Done() {
