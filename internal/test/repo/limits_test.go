@@ -171,6 +171,7 @@ var limits = []struct {
 		{"Large requests in flight for all namespaces", "internal/admit.totalBytesInFlight", bytesOf, "`BUSY` for namespaces above their share"},
 		{"Extra room for large renewals and releases in flight", "internal/admit.upkeepBytesInFlight", bytesOf, "`BUSY`"},
 		{"Administrative requests in flight", "internal/admit.adminRequests", number, "`BUSY`"},
+		{"Rejections that wait for their delay at the leader", "internal/service.maxDelayed", number, "further ones are sent at once"},
 		{"Client connections per embedded NATS server, given enough file descriptors", "internal/daemon.maxClientConns", number, "the largest namespace loses its newest connection; without `users`, the new one is rejected"},
 		{"File descriptors reserved for the node itself (at most half of all)", "internal/daemon.reservedDescriptors", number, ""},
 		{"HTTP connections per node", "internal/daemon.maxHTTPConns", number, "the largest namespace loses a connection, an idle one if possible"},
