@@ -11,6 +11,7 @@ import (
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
 	"github.com/coordd/coordd/internal/gateway/rolling"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -78,10 +79,12 @@ func (c *call) forward(send sender) error {
 
 // read forwards a request that needs no session.
 func read(c *call) error {
-	if c.g.hasVerb(c.route.verb) {
-		return c.forward(rolling.Send)
+	if !c.g.hasVerb(c.route.verb) {
+		return c.forward(rolling.Read)
 	}
-	return c.forward(rolling.Read)
+	// Large responses arrive in bursts, so their turn must include the decoding.
+	c.ctx = callopt.With(c.ctx, func(o *callopt.Options) { o.BeforeDecode = c.admitResponse })
+	return c.forward(rolling.Send)
 }
 
 // cutOffTimeout gives a node enough time to serve a read locally, which is still possible if only

@@ -1,13 +1,19 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/coordd/coordd/internal/admit"
+	"github.com/coordd/coordd/internal/protocol/version"
+	"github.com/coordd/coordd/internal/test/testenv"
 )
 
 func TestFullPoolsRejectOnlyTheirTenant(t *testing.T) {
@@ -58,4 +64,23 @@ func TestRejectionsOfWaitsAndPayloadsAreDelayed(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The response is malformed, so an attempt to decode it would return another error.
+func TestLargeResponseIsAdmittedBeforeItIsDecoded(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t, Config{ReadAccess: ownNamespace, VersionLimit: func() uint32 { return version.V050 }})
+	c := r.call("a", "192.0.2.1", "GET /locks/x")
+	testenv.Must(t, c.readInput())
+	_, err := c.x.nc.Subscribe("coord.v1.*.lock.get.>", func(m *nats.Msg) {
+		if err := m.Respond(bytes.Repeat([]byte{0xff}, 2*smallBody)); err != nil {
+			t.Errorf("failed to respond: %v", err)
+		}
+	})
+	testenv.Must(t, err)
+	full := r.g.limits.Bodies.Lease(c.tenant)
+	full.Resize(maxBodyBytes)
+	if err := read(c); !errors.Is(err, errLargeBodies) {
+		t.Errorf("read returned %v, want %v", err, errLargeBodies)
+	}
 }

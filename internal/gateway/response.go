@@ -15,8 +15,10 @@ import (
 
 // respondMessage writes a protobuf message as a JSON response.
 func (c *call) respondMessage(m proto.Message) error {
-	if err := c.admitResponse(proto.Size(m)); err != nil {
-		return err
+	if !c.turn.Held() {
+		if err := c.admitResponse(proto.Size(m)); err != nil {
+			return err
+		}
 	}
 	body, err := document.From(m)
 	if err != nil {

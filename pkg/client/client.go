@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/coordd/coordd/api/coordd/v1/subjects"
+	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/retry"
 	"github.com/coordd/coordd/internal/protocol/verb"
 	"github.com/coordd/coordd/pkg/client/internal/clock"
@@ -376,6 +377,11 @@ func (c *Client) roundTrip(ctx context.Context, q requestOptions, req, rep proto
 	unknown := q.effect != noEffect && out.pending > 0
 	switch {
 	case err == nil:
+		if admit := callopt.Of(ctx).BeforeDecode; admit != nil {
+			if err := admit(len(out.data)); err != nil {
+				return instant{}, err
+			}
+		}
 		if err := unmarshal(out.data, rep); err != nil {
 			return instant{}, fmt.Errorf("failed to decode response on %s: %w", q.subject, err)
 		}

@@ -27,6 +27,8 @@ type Options struct {
 	// Upkeep marks requests as steps of a renewal or a release, which the namespace's rate limit
 	// exempts.
 	Upkeep bool
+	// BeforeDecode receives the size of a response. It may wait, and its error ends the call.
+	BeforeDecode func(size int) error
 	// OnOutage receives the error that interrupts a blocking request. The client then leaves the
 	// message to the caller.
 	OnOutage func(cause error)
