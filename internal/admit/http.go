@@ -75,6 +75,14 @@ func (h *HTTP) Enter(ctx context.Context, tenant string, p Priority) (arrival Le
 // Leave ends a request that Enter has counted.
 func (h *HTTP) Leave() { h.requests.Add(-1) }
 
+// BodyTurn waits up to patience for one of the BodyTurns, and then yields. Go would otherwise run each
+// successor next, and a chain of turns would keep a CPU from all other goroutines.
+func (h *HTTP) BodyTurn(ctx context.Context, tenant string, patience time.Duration) (Lease, bool) {
+	turn, ok := h.BodyTurns.Acquire(ctx, tenant, 1, patience)
+	runtime.Gosched()
+	return turn, ok
+}
+
 // Pace lets only a few of a tenant's goroutines through in each round of the scheduler, so that a
 // burst queues here, and not in front of the other tenants' goroutines.
 func (h *HTTP) Pace(ctx context.Context, tenant string) {

@@ -2,6 +2,7 @@ package admit
 
 import (
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,4 +28,19 @@ func TestBusyNodePacesOnlyItsCause(t *testing.T) {
 			t.Errorf("Enter paced the flood: %t, its renewal: %t, another tenant: %t; want only the flood", flood, renewal, other)
 		}
 	})
+}
+
+// The test is not parallel, because it sets GOMAXPROCS.
+func TestBodyTurnYields(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	h := NewHTTP(0, 0, nil)
+	var ran atomic.Bool
+	go ran.Store(true)
+	for range 100 {
+		turn, _ := h.BodyTurn(t.Context(), "flood", time.Second)
+		turn.Release()
+	}
+	if !ran.Load() {
+		t.Error("no other goroutine ran during 100 turns, want one")
+	}
 }

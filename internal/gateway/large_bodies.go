@@ -122,7 +122,7 @@ func (c *call) retainBytes(size int) {
 // beginTurn waits until the tenant may use a CPU for a large body.
 func (c *call) beginTurn() error {
 	var ok bool
-	if c.turn, ok = c.g.limits.BodyTurns.Acquire(c.ctx, c.priority.Tenant(c.tenant), 1, maxBodyWait); !ok {
+	if c.turn, ok = c.g.limits.BodyTurn(c.ctx, c.priority.Tenant(c.tenant), maxBodyWait); !ok {
 		return c.overloaded(errLargeBodies)
 	}
 	return nil
@@ -140,7 +140,7 @@ func (c *call) admitResponse(size int) error {
 	}
 	if c.route.method != get {
 		c.retainBytes(bodyCopies * size)
-		c.turn, _ = c.g.limits.BodyTurns.Acquire(c.ctx, c.tenant, 1, maxBodyWait)
+		c.turn, _ = c.g.limits.BodyTurn(c.ctx, c.tenant, maxBodyWait)
 		return nil
 	}
 	if !c.memory.Held() {

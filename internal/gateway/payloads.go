@@ -33,5 +33,8 @@ func (c *call) reservePayload() error {
 		c.params = nil // the rejection is delayed
 		return c.overloaded(errPayloads)
 	}
-	return nil
+	if c.turn.Held() {
+		return nil
+	}
+	return c.beginTurn() // hundreds of keys fit into a small body, and take milliseconds to decode
 }

@@ -39,6 +39,9 @@ func TestTenantsShareTheMemoryForPayloads(t *testing.T) {
 				if err := c.reservePayload(); err != tc.want {
 					t.Errorf("reservePayload returned %v, want %v", err, tc.want)
 				}
+				if got, want := c.turn.Held(), c.payload.Held(); got != want {
+					t.Errorf("the request has a turn to decode: %t, want %t", got, want)
+				}
 				c.releaseLeases()
 				if used := g.limits.Payloads.Total(); used != full {
 					t.Errorf("the pool has %d bytes in use after the request, want %d", used, full)
