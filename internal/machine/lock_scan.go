@@ -17,6 +17,7 @@ type LockRef struct {
 // lockState hides the type of the state, for the reason given at [Replica].
 type lockState interface {
 	holderInfo(h *locks.Hold) HolderInfo
+	holderInfos(l locks.Summary) []HolderInfo
 	holderHealth(session uint64, now int64) (owner string, unresponsive bool)
 	waitingSince(key string) (since int64, ok bool)
 }
@@ -45,6 +46,9 @@ func (r LockRef) Holder() (HolderInfo, bool) {
 	}
 	return r.s.holderInfo(r.l.First), true
 }
+
+// Holders returns the holders of LockInfo.
+func (r LockRef) Holders() []HolderInfo { return r.s.holderInfos(r.l) }
 
 // Metadata returns one entry of the Holder's metadata, or "".
 func (r LockRef) Metadata(key string) string {

@@ -37,10 +37,10 @@ func replyProclaim(_ operation, r *machine.Reply) *coorddv1.ElectionProclaimRepl
 func readObserve(
 	op operation, v machine.Reader, _ *coorddv1.ElectionObserveRequest,
 ) (*coorddv1.ElectionObserveReply, *coorddv1.Error) {
-	x, _ := v.Lock(op.ns, op.name)
-	m := &coorddv1.ElectionObserveReply{Index: v.Index(), Campaigning: x.Waiting}
-	for i := range x.Holders {
-		if h := &x.Holders[i]; !h.Delayed {
+	l, _ := v.LockRef(op.ns, op.name)
+	m := &coorddv1.ElectionObserveReply{Index: v.Index(), Campaigning: uint64(l.Waiting())}
+	for _, h := range l.Holders() {
+		if !h.Delayed {
 			m.Leader = &coorddv1.ElectionLeader{
 				Session:  h.Session,
 				Owner:    h.Owner,

@@ -65,9 +65,10 @@ func readOnce(op operation, v machine.Reader, r *coorddv1.LockOnceRequest) (*coo
 			return nil, NeedsUpgrade(op.verb)
 		}
 	}
-	if l, _ := v.Lock(op.ns, op.name); len(l.Holders) == 1 && !l.Delayed &&
-		machine.SameRun(l.Holders[0].Metadata[coorddv1.OnceMetadata], key, r.GetByTime()) {
-		m.Running = holder(&l.Holders[0], op.now)
+	l, _ := v.LockRef(op.ns, op.name)
+	if h := l.Holders(); len(h) == 1 && !h[0].Delayed &&
+		machine.SameRun(h[0].Metadata[coorddv1.OnceMetadata], key, r.GetByTime()) {
+		m.Running = holder(&h[0], op.now)
 	}
 	if startsJob(r, m) {
 		if bad := checkLateStart(op, v, r, m, clock.wall.UnixNano(), keep); bad != nil {
