@@ -86,7 +86,7 @@ func (c *call) bodySize() int {
 
 // prefetch moves up to limit bytes of the body into memory, and returns them.
 func (c *call) prefetch(limit int) []byte {
-	start, err := io.ReadAll(io.LimitReader(c.r.Body, int64(limit)))
+	start, err := readAll(io.LimitReader(c.r.Body, int64(limit)), c.r.ContentLength)
 	var rest io.Reader = c.r.Body
 	if err != nil {
 		rest = failedReader{err}
@@ -94,6 +94,14 @@ func (c *call) prefetch(limit int) []byte {
 	c.r = c.r.WithContext(c.r.Context()) // the server inspects the original's body
 	c.r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(start), rest))
 	return start
+}
+
+// readAll reads a body of the declared size, or -1, into one buffer. Growing the buffer would double
+// the garbage of a flood. admitBody has reserved the memory.
+func readAll(body io.Reader, size int64) ([]byte, error) {
+	b := bytes.NewBuffer(make([]byte, 0, min(max(size, 0), verb.MaxRequestBytes)+bytes.MinRead))
+	_, err := b.ReadFrom(body)
+	return b.Bytes(), err
 }
 
 type failedReader struct{ err error }

@@ -1,11 +1,14 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/coordd/coordd/internal/test/testenv/allocs"
 )
 
 // maxBodyBytes is the capacity of admit.HTTP.Bodies without a memory limit.
@@ -34,4 +37,20 @@ func TestBatchOfRenewalsWaitsForNoMemory(t *testing.T) {
 			t.Errorf("reading the body returned %q and %v, want %q", rest, err, body)
 		}
 	}
+}
+
+func TestReadingLargeBodyStaysWithinItsReserve(t *testing.T) {
+	g := New(Config{})
+	defer g.Close()
+	body := strings.Repeat("x", 250<<10)
+	allocs.Within(t, len(body), 0, bodyCopies, func() {
+		c := &call{g: g, ctx: t.Context(), tenant: "a", r: httptest.NewRequest(post, Base+"/locks/x", strings.NewReader(body))}
+		defer c.releaseLeases()
+		if err := cmp.Or(c.findRoute(), c.admitBody()); err != nil {
+			t.Fatalf("admitting the request returned %v, want success", err)
+		}
+		if got, err := readBody(httptest.NewRecorder(), c.r); err != nil || len(got) != len(body) {
+			t.Fatalf("readBody returned %d bytes and %v, want %d bytes", len(got), err, len(body))
+		}
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"io"
 	"maps"
 	"mime"
 	"net/http"
@@ -79,7 +78,7 @@ func readQueryAndBody(w http.ResponseWriter, r *http.Request, at *route) (params
 }
 
 func readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, verb.MaxRequestBytes))
+	body, err := readAll(http.MaxBytesReader(w, r.Body, verb.MaxRequestBytes), r.ContentLength)
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return nil, reject(coorddv1.CodeTooLarge, "request body exceeds %d bytes", large.Limit)
 	} else if err != nil {
