@@ -249,6 +249,8 @@ func (c *floodCaller) classify(what string, measured bool, response floodRespons
 			return noResponse
 		case code == coorddv1.CodeTooLarge && !isError: // the batch has filled its response
 		case code == coorddv1.CodeSessionExpired && what == verb.SessionClose.Name: // closed by an earlier attempt
+		// Over HTTP, each extension has a new session and gets a new range, up to an hour ahead.
+		case code == coorddv1.CodePoolFull && measured && c.run.entry.verb == verb.WorkerExtend:
 		case c.uncertain:
 			runtime.Goexit()
 		default:
