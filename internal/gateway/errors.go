@@ -209,6 +209,7 @@ func contentLength(n int) []string {
 	return []string{strconv.Itoa(n)}
 }
 
+// writeJSON appends to body, because an operation takes its response in one write.
 func writeJSON(w http.ResponseWriter, status int, body []byte) {
 	w.Header()["Content-Type"] = jsonContentType
 	w.Header()["Content-Length"] = contentLength(len(body) + 1)

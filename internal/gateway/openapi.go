@@ -25,7 +25,7 @@ func describe(c *call) error {
 		return err
 	}
 	c.wrote = true
-	writeJSON(c.w, 200, body)
+	writeJSON(c.w, 200, slices.Clip(body)) // all requests share the body
 	return nil
 }
 
