@@ -224,8 +224,10 @@ class SharedTest(ClusterTest, unittest.IsolatedAsyncioTestCase):
             job = c.once(self.name + "/job", lambda _: None, cron="@daily")  # warns of by_time
             await asyncio.wait_for(job, TIMEOUT)
             self.assertTrue(await asyncio.to_thread(blocked.wait, TIMEOUT))
-            left = lock.remaining()
-            await asyncio.to_thread(until, "a renewal", lambda: lock.remaining() > left)
+            later = time.monotonic() + lock.remaining() + 1
+            await asyncio.to_thread(until, "a renewal",
+                                    lambda: time.monotonic() + lock.remaining() > later
+                                    and lock.valid())
 
     async def test_route_that_is_missing_or_blocked(self):
         for what, response in {"missing": (404, "not found"), "forbidden": (403, "no"),
