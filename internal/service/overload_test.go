@@ -110,6 +110,31 @@ func TestDelayedRejectionsAreBounded(t *testing.T) {
 	testenv.Eventually(t, "all rejections to be sent", func() bool { return b.inFlight() == 0 })
 }
 
+// Without the rejection, the caller could not know that its request had no effect.
+func TestRejectionOutlastsLapseOfLease(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, Limits{}, Timing{})
+	r := &leadership{s: b.s, ctx: t.Context()}
+	sub, inbox := b.Inbox()
+	c := &call{
+		role:    r,
+		Request: handler.Request{Verb: verb.LockGet, JSON: true},
+		ticket:  admit.Ticket{Verb: verb.LockGet, Inbox: inbox},
+	}
+	r.delayed.waiting = make([]delayedRejection, 1) // the test sends the rejections itself
+	b.node.lease.Store(false)
+	r.shed(c, b.s.admission.Reject(admit.NamespaceRate, &c.ticket))
+	if r.delayed.waiting = r.delayed.waiting[1:]; len(r.delayed.waiting) != 1 {
+		t.Fatalf("a leader without a lease kept %d rejections, want 1", len(r.delayed.waiting))
+	}
+	b.node.lease.Store(true)
+	check(t, b.Conn.FlushTimeout(testenv.Timeout))
+	r.sendDelayed()
+	if got := b.Next(sub).Code(); got != "BUSY" {
+		t.Errorf("the leader responded with %s after it regained its lease, want BUSY", got)
+	}
+}
+
 // Other requests never block a keepalive, through either the in-flight limit or the namespace's
 // rate limit.
 func TestKeepalivesAreNotRejectedUnderOtherLoad(t *testing.T) {

@@ -46,8 +46,10 @@ func (r *leadership) upgradeError(v *verb.Spec) *coorddv1.Error {
 // shed implements role.
 func (r *leadership) shed(c *call, rejection *admit.Rejection) {
 	c.failed = rejection.Err
+	// A busy leader regains its lease with the next heartbeat, so it keeps the rejection until then.
+	delay := rejection.Delayed || !r.mayReject()
 	// The audit record needs the payload, which must not stay in memory.
-	if !rejection.Delayed || c.audit != nil || !r.delayRejection(c) {
+	if !delay || c.audit != nil || !r.delayRejection(c) {
 		r.sendRejection(c)
 	}
 }
