@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/coordd/coordd/internal/gateway"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -152,5 +154,30 @@ func TestSnowflakeCallerGetsItsTurn(t *testing.T) {
 	testenv.Eventually(t, "the response", responded.Load)
 	if w.Code != 429 || !strings.Contains(w.Body.String(), verb.ReasonRateLimit) {
 		t.Errorf("POST /ids returned %d %s, want 429 with a turn", w.Code, w.Body)
+	}
+}
+
+func TestSnowflakeCallersShareFailedLease(t *testing.T) {
+	t.Parallel()
+	r := startThrottled(t, 1e-6)
+	r.Do("GET /locks/x").Want(t, "the first request", 200, "")
+	g := gateway.New(gateway.Config{Connect: r.ConnectAs, Timeout: time.Second})
+	defer g.Close()
+	const callers = 64
+	before := countRateRejections(t, r)
+	var wg sync.WaitGroup
+	for range callers {
+		wg.Go(func() {
+			w := httptest.NewRecorder()
+			g.ServeHTTP(w, httptest.NewRequest("POST", gateway.Base+"/ids?format=snowflake", nil))
+			if w.Code != 429 && w.Code != 504 { // a busy machine can miss the short timeout
+				t.Errorf("POST /ids returned %d %s, want 429", w.Code, w.Body)
+			}
+		})
+	}
+	wg.Wait()
+	// Each lease takes the whole timeout, and the rate limit rejects it at least once.
+	if n := countRateRejections(t, r) - before; n >= callers/2 {
+		t.Errorf("%d callers of one pool caused %d rejections, want only those of a shared lease", callers, n)
 	}
 }

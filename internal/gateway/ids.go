@@ -120,10 +120,17 @@ func (c *call) untilThrottled(pool string) (_ context.Context, stop func()) {
 type snowflakeSources struct {
 	mu      sync.Mutex
 	pools   map[string]*client.Snowflake // by namespace, format and name
-	leasing map[string]chan struct{}     // closed when the creation of a generator ends
-	counts  map[string]int               // by namespace
+	leasing map[string]*pendingLease
+	counts  map[string]int // by namespace
 
 	clients []*client.Client
+}
+
+// pendingLease is the creation of a generator. Its waiters share its failure, because each would
+// otherwise wait for the timeouts of all earlier ones.
+type pendingLease struct {
+	done chan struct{}
+	err  error // nil if the lease succeeded, or its caller left
 }
 
 // idsPerTurn is how many snowflakes a request generates before it yields the CPU.
@@ -161,15 +168,18 @@ func (c *call) source(ctx context.Context, pool, format string) (*client.Snowfla
 	f, key := &c.x.snowflakes, c.ns+"."+format+"."+pool
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for done := f.leasing[key]; done != nil; done = f.leasing[key] {
+	for l := f.leasing[key]; l != nil; l = f.leasing[key] {
 		f.mu.Unlock()
 		select {
-		case <-done:
+		case <-l.done:
 		case <-ctx.Done():
 		}
 		f.mu.Lock()
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
+		}
+		if l.err != nil {
+			return nil, l.err
 		}
 	}
 	if s := f.pools[key]; s != nil {
@@ -185,10 +195,11 @@ func (c *call) source(ctx context.Context, pool, format string) (*client.Snowfla
 	}
 	if f.pools == nil {
 		f.pools = make(map[string]*client.Snowflake)
-		f.leasing = make(map[string]chan struct{})
+		f.leasing = make(map[string]*pendingLease)
 		f.counts = make(map[string]int)
 	}
-	f.leasing[key] = make(chan struct{})
+	l := &pendingLease{done: make(chan struct{})}
+	f.leasing[key] = l
 	f.counts[c.ns]++
 	f.mu.Unlock() // a throttled lease must not delay the login's other pools
 	s, err := newGenerator(ctx, cl, pool, format)
@@ -196,7 +207,10 @@ func (c *call) source(ctx context.Context, pool, format string) (*client.Snowfla
 		_ = cl.Close() // the client holds no lease
 	}
 	f.mu.Lock()
-	close(f.leasing[key])
+	if ctx.Err() == nil {
+		l.err = err
+	}
+	close(l.done)
 	delete(f.leasing, key)
 	if err != nil {
 		f.counts[c.ns]--
