@@ -72,10 +72,13 @@ func (cn *conn) publishInterruptibly(ctx context.Context, m *nats.Msg) (priorErr
 		}
 		return r
 	})
-	if !decided.Swap(true) {
-		return r.priorErr, nats.ErrDisconnected
+	switch {
+	case decided.Swap(true):
+		return r.priorErr, r.err
+	case ctx.Err() != nil && cn.connected.Load():
+		return r.priorErr, chain(ErrTimeout, contextError(ctx))
 	}
-	return r.priorErr, r.err
+	return r.priorErr, nats.ErrDisconnected
 }
 
 func (cn *conn) write(subject, reply string, header nats.Header, body []byte) (err error) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"github.com/coordd/coordd/internal/test/testenv"
@@ -122,5 +123,19 @@ func TestCallsReturnAtTheirDeadlineDuringADial(t *testing.T) {
 				t.Errorf("the client sent %d abandoned requests after the reconnect, want none", len(sent))
 			}
 		})
+	}
+}
+
+// A call can end before the goroutine that publishes its attempt runs, as on a busy machine.
+func TestInterruptedPublishIsNoDisconnect(t *testing.T) {
+	c := connectTo(t, startNATS(t, &server.Options{}))
+	c.conn.leaderless.Store(true)
+	ctx, cancel := context.WithDeadline(t.Context(), time.Now())
+	defer cancel()
+	for range 100 {
+		_, err := c.Operator().Nodes(ctx)
+		if errors.Is(err, nats.ErrDisconnected) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("Nodes on a healthy connection returned %q, want context.DeadlineExceeded and no disconnect", err)
+		}
 	}
 }
