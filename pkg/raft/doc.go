@@ -73,7 +73,7 @@
 //
 // Ongaro, "Consensus: Bridging Theory and Practice" (2014), chapters 3, 4, 6, 9 and 10, and
 // Ongaro's correction to single-server membership changes (raft-dev, 2015). Numbered rules in
-// comments refer to docs/internals/raft.md; each rule has been violated by a public implementation.
+// comments refer to docs/internals/raft.md; public implementations have violated most rules.
 // This package differs from the dissertation as follows:
 //
 //   - Pre-vote and leader stickiness are always enabled. A voter that rejects a candidate because

@@ -65,9 +65,11 @@
 //  6. Check every length against a limit before allocating memory. Package wire provides a codec
 //     with such limits.
 //  7. Optionally, report opened and closed Control connections to a handler that implements
-//     ConnectionHandler.
+//     ConnectionHandler. The reports speed up failover.
+//  8. If messages have a size limit, report the largest total raft.Entry.Size with a method
+//     MaxAppendBytes() int. A wrapper of a transport must forward that method.
 //
-// docs/internals/raft.md explains how to run the suite.
+// The file inmem/contract_test.go shows how to run the suite.
 //
 // Among the subpackages, wire encodes messages, frames and handshakes; tcp is the daemon's default
 // transport; inmem connects nodes in one process and can inject partitions, delays and drops; and

@@ -12,6 +12,10 @@ import (
 // then votes without waiting for all other members, so a majority of bootstrapped voters can elect
 // the first leader. Pass the same list as Config.Members to [Start].
 //
+// A bootstrapped member does not probe Config.Join for an existing cluster. The missing members
+// start later with the same list and an empty log, without Bootstrap. [Node.ClusterVersion] stays 0
+// until every voter has started.
+//
 // Call Bootstrap once, when you provision the cluster. Never call Bootstrap at every start, or for
 // a replaced disk: a wiped member looks new, and its vote could discard committed entries or form a
 // second cluster.

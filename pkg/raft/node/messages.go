@@ -15,7 +15,8 @@ var errNoTransport = fmt.Errorf("node: no transport: %w", transport.ErrUnknownPe
 // Request sends body to the OnRequest handler of a member, which may be this one, and returns the
 // response. body must not exceed [MaxBodyBytes]. A handler error is returned as a
 // *transport.RemoteError with the same text. The request is retried after connection failures until
-// the context is done, and is executed only once (see transport.Messenger). Request returns
+// the context is done. The receiver deduplicates the retries only until it restarts or its cache
+// entry expires (see transport.Messenger), so use [Node.Forward] for writes. Request returns
 // transport.ErrUnknownPeer if the member is not in this cluster.
 func (n *Node) Request(ctx context.Context, to raft.MemberID, body []byte) ([]byte, error) {
 	if to == n.cfg.ID {

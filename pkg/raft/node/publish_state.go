@@ -193,8 +193,8 @@ func (l *loop) activate() {
 }
 
 // ClusterVersion returns the highest command version that may be proposed. Every member has
-// announced support for this version (rule 17). It returns 0 if no member has announced a version.
-// The value never decreases.
+// announced support for this version (rule 17), except learners that have never responded.
+// ClusterVersion returns 0 until those members have announced a version. The value never decreases.
 func (n *Node) ClusterVersion() uint32 { return n.version.Load() }
 
 // LowestVersion returns the minimum of ClusterVersion and the versions that the members of the

@@ -14,11 +14,13 @@ import (
 // Replay rebuilds a member's state without starting the member. Replay restores the latest intact
 // snapshot, applies the entries up to the stored commit index, and returns the index of the last
 // entry that the state includes. That index is a lower bound: the cluster may have committed more.
+// After a crash, the index can even lag behind commands that this member acknowledged.
 //
 // The log must be newly opened, and not in use by a node. snapshots may be nil if the member has no
 // snapshot store. Replay does not write to the stores or close them. machine must be empty, or
 // [Durable], in which case Replay skips the entries that machine already has. [Start] replays the
-// log too, so pass the same machine to Start only if the machine is Durable.
+// log too, so pass the same machine to Start only if the machine is Durable. After incremental
+// compaction, machine must be the member's own.
 //
 // After an error, the index is 0 and the state may be incomplete.
 func Replay(ctx context.Context, log storage.Log, snapshots storage.Snapshots, machine StateMachine) (uint64, error) {

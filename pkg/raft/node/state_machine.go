@@ -46,7 +46,7 @@ type SnapshotView interface {
 type Durable interface {
 	// LastApplied returns the index of the last entry or snapshot that the state includes, or 0 if
 	// the state is empty. It is called once, at startup. Later entries are replayed. No-ops and
-	// configurations need not advance the index.
+	// configurations need not advance the index, but every command must.
 	LastApplied() (index uint64)
 }
 

@@ -79,7 +79,7 @@ type Config struct {
 	// RoundTripper, if set, sends the outgoing requests, using https if TCP.Credentials is set and
 	// http otherwise. The RoundTripper must support full-duplex streaming and is responsible for
 	// dialing and TLS; configure it with TCP.Credentials.Peers(). RoundTripper cannot be combined
-	// with TCP.Plaintext.
+	// with TCP.Plaintext. The transport validates the responses against VersionPolicy.
 	RoundTripper http.RoundTripper
 }
 

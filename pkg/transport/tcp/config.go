@@ -82,6 +82,7 @@ type Config struct {
 	ConnectionPerRequest bool
 
 	// Dial, if set, replaces dialing and name resolution. Its context expires after ConnectTimeout.
+	// A panic in Dial counts as a failed connection.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// Beside, if set, negotiates a side channel with each peer in addition to the TCP connections.

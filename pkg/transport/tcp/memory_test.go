@@ -42,9 +42,18 @@ func heapBytes() int {
 	return int(s.HeapAlloc)
 }
 
-// TestMemoryPerPeer makes an admitted peer trigger all the allocations listed in
-// docs/internals/raft.md simultaneously: blocked requests and notifications, unread responses, and
-// an incomplete frame. The test is not parallel, because all tests share the heap.
+// TestMemoryPerPeer checks the transport's part of the bound in docs/internals/raft.md. An admitted
+// peer can fill these buffers:
+//
+//   - the message being read: twice MaxFrameBytes; the daemon sets that field to 1 MiB
+//   - its decoded entries: 65,536, about 5 MiB plus their data
+//   - the node's queue for the core: 8 MiB, and 2,048 messages per class
+//   - the requests being handled: 8 MiB and 64 requests
+//   - unread responses: 16 MiB, and then the connection closes
+//   - the deduplication cache: JournalBytes, shared by all peers
+//
+// The peer in this test causes blocked requests and notifications, unread responses, and an
+// incomplete frame simultaneously. The test is not parallel, because all tests share the heap.
 func TestMemoryPerPeer(t *testing.T) {
 	const bound = 64 << 20 // 8 + 16 + 10 + 16 MiB, plus headroom
 	h := &host{transporttest.NewRecorder(transport.Identity{Member: 1}), make(chan struct{})}

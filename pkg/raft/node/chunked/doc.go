@@ -7,9 +7,12 @@
 // A value is therefore applied completely or not at all. Other commands can commit in between.
 //
 // Every member keeps unfinished values in memory and in its snapshots. The members drop them at a
-// new term, so the caller retries from the start after [ErrInterrupted].
+// new term, so the caller retries from the start after [ErrInterrupted]. On busy machines, raise
+// Config.ElectionTimeoutMin to avoid needless elections. A value whose reader has stalled for a
+// minute is interrupted if another value needs the memory. Applying a value copies it once.
 //
 // Commands from Node.Propose pass through unchanged, unless they start with "\xffchunked\x01".
 // Existing logs and snapshots stay readable. Wrap the state machine on all members before the first
-// call of Machine.Propose; until then, the Machine changes neither entries nor snapshots.
+// call of Machine.Propose; until then, the Machine changes neither entries nor snapshots. Also wrap
+// the state machine for a replay, a restore or a recovery.
 package chunked
