@@ -163,6 +163,7 @@ LARGE_MODULES := bench/peers deploy/helm/test examples/operator pkg/client/kubel
 MODULE_TAGS := apiserver,libsqlite3,load,pictures,pods
 
 # The versions of the host libraries in test-adapters, test-kubelock and test-fences: oldest or newest.
+# To test a newer library, raise its version in internal/tools/test-newest.sh, not in go.mod.
 # test-versions also accepts lts: see clients/versions/run.sh.
 HOST_VERSIONS ?= oldest
 PINNED = '$(CURDIR)/clients/versions/run.sh' $(HOST_VERSIONS)

@@ -6,8 +6,11 @@
 // cluster adds the operator's commands to testenv's cluster. workload runs clients and checks their
 // observations: the history of each lock must be linearizable (porcupine), each fencing token and
 // ID must be unique, locks held throughout the run must stay held, and no acknowledged write may be
-// lost.
+// lost. A history that porcupine cannot decide fails the test.
 //
 // Clusters run in testenv's default profile unless a test selects the plain one. The workload logs
 // in as the ordinary user; only operator commands and the harness's probes log in as the operator.
+//
+// The suites for the manual and Compose start nodes as those files specify, because the commands
+// are under test.
 package e2e

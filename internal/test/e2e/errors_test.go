@@ -26,7 +26,8 @@ type errorSuite struct {
 }
 
 // TestClientsErrors runs the table in clients/testdata/errors.json. Each fault is a subtest with its
-// own cluster, and with one actor for each cell, client and form.
+// own cluster, and with one actor for each cell, client and form. The test fails if a row and
+// column lack a cell for some client, or if a cell does not run.
 //
 // The test is not parallel, because other tests would disturb its time limits.
 func TestClientsErrors(t *testing.T) {

@@ -34,6 +34,10 @@ const (
 
 // TestNetHealthOnExternalNATS runs the health experiment on nats-server processes. The cases mostly
 // wait, so they run in parallel, each in a process with its own network.
+//
+// Holders of every client must keep their locks with the default TTL. The probes, `status`, `check
+// cluster`, the stop checks and the series that alerts read must agree. If they promise to tolerate
+// a failure, the test kills the leader.
 func TestNetHealthOnExternalNATS(t *testing.T) {
 	coordd, server := *flagCoordd, *flagNATSServer
 	if coordd == "" {

@@ -72,6 +72,14 @@
 // isolation, and then injects random faults. No shard may have two owners, and after the faults
 // every healthy shard must run within the documented bound.
 //
+// The million seeds from [FirstShardStateSeed] run a shard group for virtual hours, and compare its
+// state with a model of the work that its calls do. The model decides the result of each call when
+// the call starts. Episodes add hung calls, power failures, crash loops, outages and restores.
+//
+// In the million seeds from [FirstUpgradeSeed], an operator upgrades members, rolls them back and
+// finishes the upgrade. Nothing else may change the version limit, and no finish may stay
+// incomplete. From [FirstUsersSeed] on, no node may guess a default namespace.
+//
 // In one seed in four, the network carries datagrams and each pair of nodes runs the protocol and
 // cipher of the UDP transport. Datagrams are also corrupted, forged, black-holed and replayed. Each
 // message must still be delivered at most once, appends must stay in order, and a healthy network
