@@ -19,7 +19,8 @@ const (
 
 // bucket is a token bucket with a one-second burst. Each rejected request is assigned its own turn,
 // so that one retry suffices. That retry may overdraw the bucket by another burst, which later
-// requests repay. The zero value is full.
+// requests repay. Reserving the turn instead would need an identity for each request. The zero
+// value is full.
 type bucket struct {
 	tokens float64
 	at     time.Time

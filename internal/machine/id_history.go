@@ -5,7 +5,8 @@ import (
 	"github.com/coordd/coordd/internal/machine/ring"
 )
 
-// Maximum number of records in the allocation history.
+// Maximum number of records in the allocation history. The history is searched linearly, because
+// searches are rare and a tree would slow every allocation.
 const (
 	historyRanges     = 16_384
 	historyRectangles = 4_096

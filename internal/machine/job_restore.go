@@ -12,6 +12,7 @@ type NextRun func(cron, zone string, after int64) (int64, bool)
 // ResumeJobs prepares the state of a backup for a restore at the given wall time. The lost cluster
 // may have completed any run since the backup, so those runs become unknown instead of overdue or
 // missed. The result depends on next, so only the member that creates the new cluster may call it.
+// A recovery does not, because its state is current and the runs of its outage were really missed.
 func (m *Machine) ResumeJobs(wall int64, next NextRun) {
 	if !m.finished050() {
 		return

@@ -47,6 +47,9 @@ func (b *Close) trailer(f fields, flags byte) fields {
 // is all that remains of a lock.take whose sender no longer needs the result: a duplicate of that
 // command is rejected for as long as the result would have been retained.
 //
+// Without a spent nonce, a proxy's retry would acquire the lock again, with a fresh AfterIndex. A
+// Bloom filter or a 64-bit digest would eventually reject a new key.
+//
 // A group counts as one retained acquire record, so the quota for those also bounds the groups.
 type spentGroup struct {
 	until     int64

@@ -67,6 +67,7 @@ func (t *Table) Create(key string, p Params) (Sequence, error) {
 		}
 		return *s, nil
 	}
+	// IDs never wrap, because released clients reject a lower sequence ID within one domain.
 	if t.lastID >= MaxSequenceID {
 		return Sequence{}, ErrNoSequenceIDs
 	}

@@ -41,6 +41,7 @@ const (
 	// Slot is held by a worker that accepts shards. The set of slot IDs determines the assignment.
 	Slot Kind = "n"
 	// Signal is shared by the workers that hold a slot, so that one subject reports all changes.
+	// A lock name is one token of a subject, so a prefix watch would receive the whole namespace.
 	Signal Kind = "g"
 )
 

@@ -65,6 +65,10 @@ type RecordState struct {
 
 // Resolve returns the result of Default for one protocol, and whether the node may act on it. A NATS
 // client keeps its namespace for life, so a guess could give a lock two holders.
+//
+// A node without a leader trusts a record that was made for the same entry, so that lookups survive
+// an outage. That result is wrong only if the node missed the whole finish of the upgrade, or both
+// a move and the edit that restored the entry.
 func (u *User) Resolve(record machine.UserDefault, st RecordState, overHTTP bool) (ns string, known bool) {
 	d := u.Default(record)
 	ns, shown, recorded := d.NATS, u.shown.NATS, record.NATS

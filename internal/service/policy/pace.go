@@ -17,7 +17,8 @@ const (
 
 // pace makes entries larger while commits take longer than they could, as they do when the members
 // are short of CPU (decision 0045). Like a congestion control, it takes the difference between the
-// usual and the fastest commit as queueing delay. The zero value never delays an entry.
+// usual and the fastest commit as queueing delay. Go's scheduling latency would barely show that
+// other processes are using the CPUs. The zero value never delays an entry.
 type pace struct {
 	usual, fastest time.Duration // of recent commits
 	peak           int           // recent maximum of commands queued and in flight, times peakWeight

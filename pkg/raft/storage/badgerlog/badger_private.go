@@ -111,7 +111,8 @@ func mappingOf(logFile reflect.Value) *z.MmapFile {
 }
 
 // badgerFields gives access to private fields of a badger.DB, because Badger has no API to close
-// without a flush or a sync, or to stop retrying a failed flush (docs/internals/decisions.md).
+// without a flush or a sync, or to stop retrying a failed flush. A fork of Badger would not apply
+// to programs that import coordd.
 type badgerFields struct {
 	active  reflect.Value // *memTable; nil if Badger failed to create the file
 	sealed  reflect.Value // []*memTable that are not flushed yet

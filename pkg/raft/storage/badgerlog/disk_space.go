@@ -17,7 +17,9 @@ const ballastName = "ballast"
 
 // space monitors free disk space. Badger writes through memory-mapped files, so a full disk causes
 // SIGBUS, including on every restart. Batches are therefore rejected early enough to leave a
-// reserve for flushes.
+// reserve for flushes. Badger's background flushes have no hook for a check. If they exhaust the
+// reserve, or another process fills the disk while they run, the process crashes without losing
+// data.
 type space struct {
 	dir       string
 	reserve   int64

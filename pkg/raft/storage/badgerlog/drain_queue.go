@@ -9,7 +9,8 @@ import (
 )
 
 // queueBytes limits how far the WAL may be ahead of Badger. At the limit Append blocks, which the
-// caller observes as a disk stall.
+// caller observes as a disk stall. Doubling the queue and the transactions gains up to 10 %, but
+// the queue would then need all of the disk reserve that the drainer may use.
 const queueBytes = 4 << 20
 
 // part is a log update that has not been written to Badger yet.

@@ -12,8 +12,8 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/ledger"
 )
 
-// valueLogThreshold is the size from which Badger stores a value in its value log, where table
-// compactions do not copy it. The record must stay below the threshold, because the sweeper deletes
+// valueLogThreshold is the size from which Badger stores a value in its value log, and so writes it
+// once instead of twice. The record must stay below the threshold, because the sweeper deletes
 // value log files.
 const valueLogThreshold = ledger.EncodedRecordBytes + 1
 

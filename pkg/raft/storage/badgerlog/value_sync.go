@@ -9,7 +9,7 @@ import (
 )
 
 // valueSyncer syncs the value log in Badger's place. Badger syncs a file while its pages are mapped,
-// which costs a TLB flush for each page (docs/internals/decisions.md, decision 0010).
+// which costs a TLB flush for each page, and only logs a failure.
 type valueSyncer struct {
 	fields *badgerFields
 	first  uint32 // the oldest file that can have unsynced values
