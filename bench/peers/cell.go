@@ -47,6 +47,7 @@ var workloads = map[string]struct {
 	"sigstop":         {kindLoss, hasFailover},
 	"memory":          {kindMemory, hasFailover | hasAddresses},
 	"idle":            {kindIdle, hasSessions},
+	"site":            {kindIdle, hasSessions},
 	"held":            {kindIdle, hasSessions},
 	"drain":           {kindDrain, hasSessions},
 	"frozen-follower": {kindFrozen, hasSessions},

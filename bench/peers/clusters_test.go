@@ -68,7 +68,7 @@ func TestBuiltPrograms(t *testing.T) {
 
 func testEachCellHasAResult(t *testing.T) {
 	for systems, cells := range map[string]string{
-		"etcd,coordd":                    "lock/2,python/2,asyncio/2,js/2,drain/3,frozen-follower/3,frozen-leader/3,sigkill/2,held/60",
+		"etcd,coordd":                    "lock/2,python/2,asyncio/2,js/2,drain/3,frozen-follower/3,frozen-leader/3,sigkill/2,held/60,site/50",
 		"coordd-tenants,coordd-external": "lock/2",
 		"etcd-http,coordd-http,floor":    "lock/2,get/1,id/1,maxhold/3",
 	} {

@@ -99,8 +99,8 @@ func (r *Result) setIdleCost(idle idleCost) {
 }
 
 // measureIdle connects clients that each hold one lock and only renew their sessions. It reports
-// their cost over w.Hold, and then the latency of one busy client. The idle clients end with the
-// worker process.
+// their cost over w.Hold, and then the latency of one busy client. In a site cell, the clients also
+// work, and the latency is theirs. The clients end with the worker process.
 func (w *worker) measureIdle(ctx context.Context, c cell) (Result, error) {
 	name := func(i int) string { return fmt.Sprintf("idle%d", i) }
 	holders := make([]holder, c.Count)
@@ -134,12 +134,19 @@ func (w *worker) measureIdle(ctx context.Context, c cell) (Result, error) {
 		return Result{}, fmt.Errorf("%d idle clients failed; first error: %v", failed.Load(), firstErr.Load())
 	}
 
+	var site chan Result
+	if c.Workload == "site" {
+		site = make(chan Result, 1)
+		go func() { site <- w.runSite(ctx, holders) }()
+	}
 	idle, leader, err := w.measureIdleCost(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	r, err := w.measureRate(ctx, cell{Workload: "lock", Count: 1}, w.Duration)
-	if err != nil {
+	var r Result
+	if site != nil {
+		r = <-site
+	} else if r, err = w.measureRate(ctx, cell{Workload: "lock", Count: 1}, w.Duration); err != nil {
 		return r, err
 	}
 	r.ConnectSecs = connected.Seconds()

@@ -9,7 +9,7 @@
 set -eu
 bin=${PEERBENCH_BIN:-$(dirname "$0")/../../bin/peers}
 out=${OUT:-$bin/results}
-default_parts='headline external failover http clients frozen held conditions reads memory'
+default_parts='headline external failover http clients frozen held sizes conditions reads memory'
 other_parts='plain soak tenants'
 
 usage() {
@@ -55,6 +55,7 @@ measure() {
 	frozen) run frozen "$three" "$(secure frozen-follower/3,frozen-leader/3)" -attempt-timeout 500ms ;;
 	# coordd collects its garbage once, within 20 s after a load. The idle time must start later.
 	held) run held "$three" held/200000 -rest 21s -hold 10s -dur 2s ;;
+	sizes) run sizes coordd "$(secure site/100,site/1000,site/5000)" -hold 30s ;;
 	conditions) run conditions "$three,floor" lock/1+disk=10ms,lock/1+rtt=2ms,run/0,run/2000 -warm 200ms ;;
 	reads)
 		run lease-reads "coordd-nats,coordd-lease@$old,coordd-lease" get/1,get/1+rtt=2ms -warm 200ms -dur 500ms
