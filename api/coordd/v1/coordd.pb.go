@@ -465,8 +465,10 @@ type JobAttempt_Outcome int32
 const (
 	JobAttempt_OUTCOME_UNSPECIFIED JobAttempt_Outcome = 0
 	JobAttempt_OK                  JobAttempt_Outcome = 1 // lock.done
-	JobAttempt_FAILED              JobAttempt_Outcome = 2 // lock.fail, a release or a session close
-	JobAttempt_LOST                JobAttempt_Outcome = 3 // session expiry, max_hold or a forced release
+	// FAILED follows lock.fail, a release, a handover or a session close. An acquire that fails
+	// with QUOTA also counts, with a fencing token that no holder gets.
+	JobAttempt_FAILED JobAttempt_Outcome = 2
+	JobAttempt_LOST   JobAttempt_Outcome = 3 // session expiry, max_hold or a forced release
 )
 
 // Enum value maps for JobAttempt_Outcome.
@@ -625,8 +627,10 @@ type ShardReportReply_Result int32
 const (
 	ShardReportReply_RESULT_UNSPECIFIED ShardReportReply_Result = 0
 	ShardReportReply_ACCEPTED           ShardReportReply_Result = 1
-	ShardReportReply_MISMATCH           ShardReportReply_Result = 2 // a live worker uses another count
-	ShardReportReply_WAIT               ShardReportReply_Result = 3 // workers with another count crashed and may return
+	ShardReportReply_MISMATCH           ShardReportReply_Result = 2 // the oldest member, or else the oldest live entry, has another count
+	// WAIT means that workers with another count crashed and may return. The count can change two
+	// minutes after the first such report.
+	ShardReportReply_WAIT ShardReportReply_Result = 3
 )
 
 // Enum value maps for ShardReportReply_Result.
@@ -773,7 +777,9 @@ func (Lock_State) EnumDescriptor() ([]byte, []int) {
 	return file_coordd_proto_rawDescGZIP(), []int{59, 0}
 }
 
-// Order is the sort order. Ties are sorted by name.
+// Order is the sort order. Ties are sorted by name. WAITING and AGE can skip or repeat a lock
+// between pages. In these orders, a search that needs several requests sorts each examined range
+// of names separately.
 type LockListRequest_Order int32
 
 const (
@@ -954,7 +960,7 @@ const (
 	FeedEvent_KIND_UNSPECIFIED FeedEvent_Kind = 0
 	FeedEvent_EXPIRED          FeedEvent_Kind = 1 // a holder's session or max_hold expired
 	FeedEvent_FORCED           FeedEvent_Kind = 2
-	FeedEvent_DEADLOCK         FeedEvent_Kind = 3 // a request was rejected because waiting would deadlock
+	FeedEvent_DEADLOCK         FeedEvent_Kind = 3 // a request was rejected because waiting would deadlock; retries are not listed
 	FeedEvent_LEADER           FeedEvent_Kind = 4
 )
 
@@ -1115,15 +1121,17 @@ type MemberEvent_Kind int32
 const (
 	MemberEvent_KIND_UNSPECIFIED MemberEvent_Kind = 0
 	MemberEvent_STATE            MemberEvent_Kind = 1 // the current state, without a change
-	MemberEvent_LEADER           MemberEvent_Kind = 2 // the member is the leader in this term
+	MemberEvent_LEADER           MemberEvent_Kind = 2 // the member leads and serves clients; the first event of a term
 	MemberEvent_JOINED           MemberEvent_Kind = 3
 	MemberEvent_LEFT             MemberEvent_Kind = 4
 	MemberEvent_CHANGED          MemberEvent_Kind = 5 // the role, address or metadata changed
 	MemberEvent_REACHABLE        MemberEvent_Kind = 6
-	MemberEvent_UNREACHABLE      MemberEvent_Kind = 7 // implies not ready
-	MemberEvent_READY            MemberEvent_Kind = 8
-	MemberEvent_NOT_READY        MemberEvent_Kind = 9  // reachable, but not ready
-	MemberEvent_NO_LEADER        MemberEvent_Kind = 10 // never published; a watcher reports it when no leader responds
+	// UNREACHABLE means that the member was silent for four times --election-timeout-max, or has
+	// not responded to a new leader. It implies not ready.
+	MemberEvent_UNREACHABLE MemberEvent_Kind = 7
+	MemberEvent_READY       MemberEvent_Kind = 8
+	MemberEvent_NOT_READY   MemberEvent_Kind = 9  // reachable, but not ready
+	MemberEvent_NO_LEADER   MemberEvent_Kind = 10 // never published; a watcher reports it when no leader responds
 )
 
 // Enum value maps for MemberEvent_Kind.
@@ -1413,13 +1421,16 @@ func (x *ErrorReply) GetError() *Error {
 // SessionOpenRequest opens a session with the given TTL. A retry with the same nonce returns the
 // same session.
 type SessionOpenRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ttl           *durationpb.Duration   `protobuf:"bytes,1,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	Owner         string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
-	Metadata      map[string]string      `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Nonce         []byte                 `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Secret        []byte                 `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
-	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ttl   *durationpb.Duration   `protobuf:"bytes,1,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// owner and metadata are visible to other clients.
+	Owner    string            `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
+	Metadata map[string]string `protobuf:"bytes,3,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Nonce    []byte            `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// secret is 16 to 64 bytes long, and is required with a nonce. If it is omitted, the leader
+	// generates one and returns it once.
+	Secret        []byte `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
+	Cluster       string `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1606,7 +1617,9 @@ func (x *SessionOpenReply) GetDomain() uint32 {
 	return 0
 }
 
-// SessionKeepaliveRequest renews a session. The response is a SessionReply.
+// SessionKeepaliveRequest renews a session. The response is a SessionReply. The leader treats the
+// keepalives of a session as urgent for at least half a second after the session's lock.take was
+// queued, or left the queue with a grant.
 type SessionKeepaliveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1692,7 +1705,8 @@ func (x *SessionKeepaliveRequest) GetCluster() string {
 }
 
 // SessionResumeRequest takes over a session from another process and starts a new generation. The
-// response is a SessionReply.
+// response is a SessionReply. Every hold gets a new fencing token, and the old generation gets
+// SESSION_EXPIRED. Number further commands above highest_seq. nonce makes retries idempotent.
 type SessionResumeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -1957,7 +1971,7 @@ type SessionReply struct {
 	Unchanged *bool `protobuf:"varint,13,opt,name=unchanged,proto3,oneof" json:"unchanged,omitempty"`
 	// renew_offset is the best time for the next keepalive, plus any whole number of seconds. It counts
 	// from when the request was sent. Keepalives that follow this advice share one log entry per second.
-	// A busy leader omits the field.
+	// A leader with over 256 renewals in a second omits the field.
 	RenewOffset   *durationpb.Duration `protobuf:"bytes,14,opt,name=renew_offset,json=renewOffset,proto3" json:"renew_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2235,24 +2249,37 @@ func (x *SessionCloseReply) GetReleased() uint64 {
 
 // LockAcquireRequest acquires the lock or semaphore named in the subject, queueing for up to wait.
 type LockAcquireRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
-	Secret        []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
-	Seq           uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
-	Ack           uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
-	Cluster       string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	NotAfter      int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
-	EventsSeen    uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
-	Mode          Mode                   `protobuf:"varint,9,opt,name=mode,proto3,enum=coordd.v1.Mode" json:"mode,omitempty"`
-	Count         uint64                 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
-	Limit         uint64                 `protobuf:"varint,11,opt,name=limit,proto3" json:"limit,omitempty"`
-	Wait          *durationpb.Duration   `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
-	Delay         *durationpb.Duration   `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
-	MaxHold       *durationpb.Duration   `protobuf:"bytes,14,opt,name=max_hold,json=maxHold,proto3" json:"max_hold,omitempty"`
-	Metadata      map[string]string      `protobuf:"bytes,15,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Reentrant     bool                   `protobuf:"varint,16,opt,name=reentrant,proto3" json:"reentrant,omitempty"`
-	Holding       []uint64               `protobuf:"varint,17,rep,packed,name=holding,proto3" json:"holding,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Session    uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
+	Secret     []byte                 `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
+	Generation uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Seq        uint64                 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	Ack        uint64                 `protobuf:"varint,5,opt,name=ack,proto3" json:"ack,omitempty"`
+	Cluster    string                 `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	NotAfter   int64                  `protobuf:"varint,7,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	EventsSeen uint64                 `protobuf:"varint,8,opt,name=events_seen,json=eventsSeen,proto3" json:"events_seen,omitempty"`
+	// mode is EXCLUSIVE by default. Each SHARED hold has its own fencing token, and a waiting writer
+	// blocks later readers. Upgrading a shared hold in holding is BAD_REQUEST.
+	Mode Mode `protobuf:"varint,9,opt,name=mode,proto3,enum=coordd.v1.Mode" json:"mode,omitempty"`
+	// A SEMAPHORE hold has count (default 1) of limit permits, which are granted in queue order. The
+	// first acquire sets the limit. While the semaphore is in use, another limit or mode is
+	// LIMIT_MISMATCH.
+	Count uint64 `protobuf:"varint,10,opt,name=count,proto3" json:"count,omitempty"`
+	Limit uint64 `protobuf:"varint,11,opt,name=limit,proto3" json:"limit,omitempty"`
+	// If wait is absent, the request waits forever. If it is 0, the request fails with LOCKED instead
+	// of waiting. Otherwise the wait ends with a TIMED_OUT event, and a retry returns WAIT_TIMEOUT.
+	Wait *durationpb.Duration `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
+	// delay keeps the lock DELAYED for this duration after an expiry or a forced release.
+	Delay *durationpb.Duration `protobuf:"bytes,13,opt,name=delay,proto3" json:"delay,omitempty"`
+	// max_hold ends the hold after this duration, at the grant's until.
+	MaxHold  *durationpb.Duration `protobuf:"bytes,14,opt,name=max_hold,json=maxHold,proto3" json:"max_hold,omitempty"`
+	Metadata map[string]string    `protobuf:"bytes,15,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// reentrant reenters the lock under its fencing token, if holding has that token. Each entry
+	// needs a release.
+	Reentrant bool `protobuf:"varint,16,opt,name=reentrant,proto3" json:"reentrant,omitempty"`
+	// holding lists the fencing tokens that the caller holds. A wait that would close a cycle fails
+	// with DEADLOCK, and details.cycle describes the cycle.
+	Holding       []uint64 `protobuf:"varint,17,rep,packed,name=holding,proto3" json:"holding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2720,7 +2747,7 @@ type LockTakeRequest struct {
 	// secret is 16 to 64 bytes long. If it is omitted, the leader generates one and returns it once.
 	Secret []byte `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
 	// nonce is an idempotency key of up to 64 bytes. A retry returns the outcome of the first
-	// request.
+	// request. A different request with the same nonce is REQUEST_REUSED.
 	Nonce []byte `protobuf:"bytes,4,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// remember is how long the cluster keeps the result after the take, even if the hold ends
 	// earlier. It requires a nonce and is at most 10 minutes.
@@ -2744,7 +2771,9 @@ type LockTakeRequest struct {
 	// after_index makes every result final, including rejections. Set it to 1 or to the index of any
 	// earlier response from this cluster. The take opens a session only if no take with this nonce
 	// was executed after that index. Otherwise, or if the index is too old to verify, the state is
-	// CANCELLED and nothing was acquired: retry with the index of that response.
+	// CANCELLED and nothing was acquired: retry with the index of that response. An index can be too
+	// old if it predates the cluster's last 16,384 takes with this field, or if the cluster has had
+	// no such take for 9 minutes. The takes of other namespaces do not cancel the next attempt.
 	AfterIndex uint64 `protobuf:"varint,17,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
 	// fingerprint identifies the request: a retry with the same fingerprint is the same take, even if
 	// its other fields differ.
@@ -2755,6 +2784,8 @@ type LockTakeRequest struct {
 	// abandon cancels the take instead of acquiring the lock. The response is the same as for a
 	// retry, and the remember period restarts. If the nonce is unknown, the state is CANCELLED and
 	// ended is set, for this request and for every take with this nonce during the remember period.
+	// In a full namespace, a queued take with linger also ends, with its session, and its nonce is
+	// blocked in the same way.
 	Abandon       bool `protobuf:"varint,20,opt,name=abandon,proto3" json:"abandon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6467,6 +6498,9 @@ func (x *ShardForgetReply) GetDeleted() bool {
 // LockHandOverRequest transfers a held lock to a waiter, bypassing the queue order. If the sender
 // is a waiter rather than the holder of fence, the holder is notified of the request instead.
 // election.hand-over uses the same message.
+//
+// A waiter can name only itself as the recipient. A handover fails with NOT_FOUND if the recipient
+// is not waiting, and with BAD_REQUEST if the hold has several reentrant levels.
 type LockHandOverRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -6647,11 +6681,14 @@ func (x *LockHandOverReply) GetFence() uint64 {
 // LockForceReleaseRequest is sent to coord.admin.v1.lock.force-release.<ns>.<name>. The response is
 // a LockReleaseReply.
 type LockForceReleaseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Fence         uint64                 `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Now           bool                   `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"`
-	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Fence  uint64                 `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"`
+	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// now frees the lock immediately, so that only fencing protects the resource. Otherwise the lock
+	// is DELAYED until the holder releases it, or until both its lock-delay and its session's current
+	// lease have ended.
+	Now           bool   `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"`
+	Cluster       string `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7052,7 +7089,7 @@ type LockGetRequest struct {
 	Fence uint64 `protobuf:"varint,2,opt,name=fence,proto3" json:"fence,omitempty"`
 	// min_index applies to any.lock.get. Any state that includes this entry is acceptable, so a node
 	// that has applied it responds without contacting the leader. If it is 0, the read is
-	// linearizable.
+	// linearizable. An index that the cluster has not reached is BAD_REQUEST.
 	MinIndex      uint64 `protobuf:"varint,3,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7114,7 +7151,8 @@ type LockGetReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Lock  *Lock                  `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
-	// age is the time since this node's state was last known to be current. Only stale reads set it.
+	// age is the time since this node's state was last known to be current, or else since the node
+	// started. Only stale reads set it.
 	Age           *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
 	Now           int64                `protobuf:"varint,4,opt,name=now,proto3" json:"now,omitempty"` // cluster time of the response, for comparison with since, until and at
 	unknownFields protoimpl.UnknownFields
@@ -8414,6 +8452,8 @@ func (x *ElectionProclaimReply) GetIndex() uint64 {
 // BarrierWaitRequest waits until the number of tickets at the barrier reaches parties. All of them
 // then pass in one log entry, and the barrier resets. The response is a LockAcquireReply: GRANTED
 // (passed, without a fencing token) or QUEUED.
+//
+// While tickets wait, another value of parties is LIMIT_MISMATCH.
 type BarrierWaitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -8533,6 +8573,9 @@ func (x *BarrierWaitRequest) GetWait() *durationpb.Duration {
 // LockResizeRequest changes the limit of a semaphore that has holders or waiters. Raising the limit
 // grants permits immediately. Lowering it revokes no permits, but none are granted until enough
 // have been released.
+//
+// The request fails with NOT_FOUND for an unused semaphore, and with LIMIT_MISMATCH if a waiter
+// needs more than the new limit.
 type LockResizeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -9325,6 +9368,7 @@ func (x *SessionListReply) GetAge() *durationpb.Duration {
 }
 
 // SessionGetRequest reads a session and the locks that it holds or waits for. It needs no secret.
+// A session that has ended or belongs to another namespace is NOT_FOUND.
 type SessionGetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -9398,7 +9442,7 @@ type SessionGetReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Session       *SessionInfo           `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
-	Locks         []*SessionLock         `protobuf:"bytes,3,rep,name=locks,proto3" json:"locks,omitempty"`
+	Locks         []*SessionLock         `protobuf:"bytes,3,rep,name=locks,proto3" json:"locks,omitempty"` // first the waits, then the holds
 	NextPageToken string                 `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Age           *durationpb.Duration   `protobuf:"bytes,5,opt,name=age,proto3" json:"age,omitempty"` // as in LockGetReply
 	Now           int64                  `protobuf:"varint,6,opt,name=now,proto3" json:"now,omitempty"`
@@ -9555,11 +9599,15 @@ func (x *SessionLock) GetSince() int64 {
 	return 0
 }
 
-// TotalsRequest counts the objects in a namespace.
+// TotalsRequest counts the objects in a namespace. Without health, the request reads only counters,
+// and is cheap enough to poll.
 type TotalsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Health        bool                   `protobuf:"varint,2,opt,name=health,proto3" json:"health,omitempty"` // also count unhealthy jobs and shard groups, which reads every shard lock
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cluster string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// health also counts the unhealthy jobs and shard groups, which reads every shard lock. For a
+	// namespace with at least 1,000 shards, a node reuses the groups' states for 3 s, also in its
+	// metrics.
+	Health        bool `protobuf:"varint,2,opt,name=health,proto3" json:"health,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9614,7 +9662,7 @@ type TotalsReply struct {
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Locks         uint64                 `protobuf:"varint,2,opt,name=locks,proto3" json:"locks,omitempty"` // held, delayed or with waiters
 	Holders       uint64                 `protobuf:"varint,3,opt,name=holders,proto3" json:"holders,omitempty"`
-	Waiters       uint64                 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"`
+	Waiters       uint64                 `protobuf:"varint,4,opt,name=waiters,proto3" json:"waiters,omitempty"` // excluding those at barriers and latches
 	Sessions      uint64                 `protobuf:"varint,5,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	Age           *durationpb.Duration   `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"`       // as in LockGetReply
 	Jobs          *JobTotals             `protobuf:"bytes,7,opt,name=jobs,proto3" json:"jobs,omitempty"`     // only with health, and if a job is unhealthy
@@ -10556,7 +10604,7 @@ type FeedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// after is the cursor of the previous response. If it is empty, the response has the latest events.
 	After         string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // selects the newest events; 100 by default
 	Cluster       string `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10984,7 +11032,8 @@ func (x *Sequence) GetRestored() bool {
 	return false
 }
 
-// SequenceCreateRequest creates the sequence named in the subject.
+// SequenceCreateRequest creates the sequence named in the subject. Repeating the request with
+// different values is SEQ_CONFLICT. A negative step counts down from max.
 type SequenceCreateRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Session    uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -11003,7 +11052,7 @@ type SequenceCreateRequest struct {
 	Order      Order                  `protobuf:"varint,14,opt,name=order,proto3,enum=coordd.v1.Order" json:"order,omitempty"`
 	MaxRange   *int64                 `protobuf:"varint,15,opt,name=max_range,json=maxRange,proto3,oneof" json:"max_range,omitempty"`
 	// dense creates a gapless sequence, whose numbers are reserved and confirmed rather than
-	// allocated.
+	// allocated. id.alloc and id.next reject such a sequence.
 	Dense         bool `protobuf:"varint,16,opt,name=dense,proto3" json:"dense,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11151,7 +11200,8 @@ func (x *SequenceCreateRequest) GetDense() bool {
 	return false
 }
 
-// SequenceAllocRequest allocates a range of up to count, and at least min_count, numbers.
+// SequenceAllocRequest allocates a range of count numbers. With min_count, the range may be as
+// short as min_count, and count may exceed the sequence's max_range.
 type SequenceAllocRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -12235,7 +12285,8 @@ func (x *IdInspectRequest) GetCluster() string {
 	return ""
 }
 
-// IdInspectReply holds an ID's fields and, if known, its allocation.
+// IdInspectReply holds an ID's fields and, if known, its allocation. The allocation is known only
+// for this cluster's UUIDs, and only in the namespace that received the range.
 type IdInspectReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -13044,7 +13095,8 @@ type WorkerReleaseRequest struct {
 	Lease      uint64                 `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
 	// unused_from is in Unix milliseconds. The caller guarantees that it has not used this or any
 	// later millisecond of the lease, and never will, so the worker's next lease may start here. If
-	// it is 0, the whole window counts as used. Ignored like first_window.
+	// it is 0, the whole window counts as used. The caller can return only time that its own session
+	// received. Ignored like first_window.
 	UnusedFrom    int64 `protobuf:"varint,11,opt,name=unused_from,json=unusedFrom,proto3" json:"unused_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -13681,11 +13733,12 @@ func (x *WorkerWhoseRequest) GetCluster() string {
 // greater than above. clock is the operator's own time in RFC 3339 format, and must be within a
 // minute of the leader's. confirm allows the first tokens that overflow a signed 32-bit integer.
 type FenceAdvanceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Above         uint64                 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"`
-	Clock         string                 `protobuf:"bytes,2,opt,name=clock,proto3" json:"clock,omitempty"`
-	Confirm       bool                   `protobuf:"varint,3,opt,name=confirm,proto3" json:"confirm,omitempty"`
-	Cluster       string                 `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// If above is too high, details.fence has the limit that the value exceeded.
+	Above         uint64 `protobuf:"varint,1,opt,name=above,proto3" json:"above,omitempty"`
+	Clock         string `protobuf:"bytes,2,opt,name=clock,proto3" json:"clock,omitempty"`
+	Confirm       bool   `protobuf:"varint,3,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	Cluster       string `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14239,6 +14292,8 @@ func (x *SequenceListReply) GetAge() *durationpb.Duration {
 // (session, secret, generation, ack, cluster, not_after, events_seen) are set on the batch, and seq
 // on each command. A batch without a session may contain session.keepalive commands for many
 // sessions, each with its own envelope.
+//
+// A command's body may set its own not_after. atomic is not supported, and is BAD_REQUEST.
 type BatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       uint64                 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -14418,6 +14473,12 @@ func (x *BatchCommand) GetRaw() []byte {
 
 // BatchReply has one result for each command, in order. In JSON a result is the verb's reply, or an
 // object with "error".
+//
+// If the results exceed one message, the leader omits error messages and holder lists, marks
+// keepalives as incomplete, and fails reads with TOO_LARGE. Once a verb's discarded results exceed
+// another message, its remaining reads fail too. Reads that have not run after 10 s get BUSY.
+// Repeated keepalives of a large session in one log entry are incomplete. The response to a batch
+// with reads can follow the events that the batch causes.
 type BatchReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []*BatchResult         `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
@@ -14533,7 +14594,7 @@ type Event struct {
 	Generation    uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	Fence         uint64                 `protobuf:"varint,6,opt,name=fence,proto3" json:"fence,omitempty"`
 	Until         int64                  `protobuf:"varint,7,opt,name=until,proto3" json:"until,omitempty"`
-	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"` // begins with "forced" after a forced release
 	At            int64                  `protobuf:"varint,9,opt,name=at,proto3" json:"at,omitempty"`
 	Index         uint64                 `protobuf:"varint,10,opt,name=index,proto3" json:"index,omitempty"` // the state reflects the event no later than this entry
 	unknownFields protoimpl.UnknownFields
@@ -14641,7 +14702,8 @@ func (x *Event) GetIndex() uint64 {
 }
 
 // LeaderTransferRequest is sent to coord.admin.v1.leader.transfer. If to is empty, the leader
-// chooses the best follower.
+// chooses the best follower. The leader responds once the member leads. The request fails with BUSY
+// if the member is down or lagging, and with BAD_REQUEST for a learner or standby.
 type LeaderTransferRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
@@ -14849,7 +14911,8 @@ func (x *Member) GetMetadata() map[string]string {
 	return nil
 }
 
-// MemberListRequest is sent to coord.admin.v1.member.list.
+// MemberListRequest is sent to coord.admin.v1.member.list, which reads the committed membership
+// linearizably.
 type MemberListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -15035,7 +15098,8 @@ func (x *MemberAddRequest) GetCluster() string {
 }
 
 // MemberRequest is sent to coord.admin.v1.member.{remove,promote}. For promote, wait is as in
-// MemberAddRequest.
+// MemberAddRequest, and a learner that does not catch up causes BUSY. A removal fails with
+// LAST_VOTER if it would leave no possible leader or no responding quorum.
 type MemberRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -15100,6 +15164,8 @@ func (x *MemberRequest) GetCluster() string {
 // and restarts with an empty data directory. If address is empty, the address is unchanged. wait is
 // as in MemberAddRequest. Replacing a reachable member requires force; otherwise the request fails
 // with MEMBER_EXISTS, and details.holder has the member's address.
+//
+// The request fails with LAST_VOTER if it would leave no responding quorum.
 type MemberReplaceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -15177,7 +15243,8 @@ func (x *MemberReplaceRequest) GetForce() bool {
 }
 
 // MemberStandbyRequest is sent to coord.admin.v1.member.standby. A standby votes and counts toward
-// the quorum, but never becomes leader.
+// the quorum, but never becomes leader. The request fails with LAST_VOTER if no possible leader
+// would remain.
 type MemberStandbyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -15397,9 +15464,13 @@ func (x *MemberEvent) GetCluster() string {
 	return ""
 }
 
-// SnapshotSaveRequest is sent to coord.admin.v1.snapshot.save. If snapshot is empty, the leader
-// takes a new snapshot and returns its first chunk. Otherwise the leader returns the chunk at
-// offset.
+// SnapshotSaveRequest is sent to coord.admin.v1.snapshot.save. The leader returns the chunk at
+// offset, of up to 256 KiB. At offset 0, the leader first takes a new snapshot if the name in
+// snapshot is empty or unknown. The same name with the formats of two releases identifies two
+// snapshots.
+//
+// The leader keeps one snapshot, for 30 s after the last request. Until that snapshot has expired
+// or its last chunk has been sent, a request for another one fails with BUSY.
 type SnapshotSaveRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Snapshot string                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
@@ -15559,7 +15630,8 @@ func (x *SnapshotSaveReply) GetData() []byte {
 }
 
 // SnapshotCompactRequest is sent to coord.admin.v1.snapshot.compact. If member is empty, every
-// member takes a snapshot and compacts its log.
+// member takes a snapshot and compacts its log. If a member is unreachable or fails, the others
+// still compact, and BUSY names the failures.
 type SnapshotCompactRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        string                 `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
@@ -15735,7 +15807,8 @@ func (x *CompactedLog) GetLogEntries() uint64 {
 }
 
 // UpgradeFinishRequest is sent to coord.admin.v1.upgrade.finish. The leader rejects the request
-// unless every member confirms that it runs the leader's release. A retry is safe.
+// with CHANGE_IN_PROGRESS unless every member confirms that it runs the leader's release. The error
+// names the other members. A retry is safe.
 type UpgradeFinishRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cluster       string                 `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -15963,9 +16036,10 @@ func (x *ProbeReply) GetCatchingUp() bool {
 // StatusRequest requests a node's status.
 type StatusRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Activity bool                   `protobuf:"varint,1,opt,name=activity,proto3" json:"activity,omitempty"` // include NodeStatus.activity
+	Activity bool                   `protobuf:"varint,1,opt,name=activity,proto3" json:"activity,omitempty"` // include NodeStatus.activity, which covers ten minutes
 	// test_write makes a leader append an entry, and wait up to 2 s for the members to store it, so
 	// that NodeStatus.behind reveals a stalled disk in an idle cluster. Releases up to 0.4.0 reject it.
+	// The followers probe their links meanwhile.
 	TestWrite     bool `protobuf:"varint,2,opt,name=test_write,json=testWrite,proto3" json:"test_write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
