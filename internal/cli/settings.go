@@ -99,6 +99,9 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 		inOrder := slices.SortedFunc(maps.Values(file), func(a, b setting) int { return a.line - b.line })
 		for _, s := range inOrder { // report the first unknown key, deterministically
 			if f := flags.Lookup(s.key); f == nil || !configurable(f) || s.key == "config" {
+				if f == nil && isForeignClientKey(flags, s.key) {
+					continue
+				}
 				serve, _, _ := newServe()
 				if path == getenv(envName("config")) && s.key != "config" && serve.Flags().Lookup(s.key) != nil {
 					// Ignore `serve` keys, because on a node's host $COORDD_CONFIG points all
@@ -136,6 +139,16 @@ func fillSettings(flags *pflag.FlagSet, path string, getenv func(string) string)
 		return errs[0]
 	}
 	return nil
+}
+
+// isForeignClientKey reports whether a command ignores a key that it lacks, so that all commands
+// can share the file of `lock run`. Other keys remain errors: ignoring `dry-run` would do harm.
+func isForeignClientKey(flags *pflag.FlagSet, key string) bool {
+	if flags.Lookup("nats-listen") != nil { // a node's file
+		return false
+	}
+	run, _, err := newRoot().Find([]string{"lock", "run"})
+	return err == nil && run.Flag(key) != nil && configurable(run.Flag(key))
 }
 
 // rejectEmptyPipe fails if the configuration of a client command is an empty pipe, because the command
