@@ -14,6 +14,9 @@ import (
 // A 1366 × 768 screen leaves this viewport below the browser's own bars.
 const laptopWidth, laptopHeight = 1366, 650
 
+// A small phone leaves this viewport.
+const phoneWidth, phoneHeight = 360, 620
+
 // firstRows is the number of rows that must be visible without scrolling.
 const firstRows = 3
 
@@ -47,7 +50,7 @@ func addAlerts(s *site) {
 	s.setQuota(&coorddv1.QuotaSetRequest{Jobs: new(uint64(firstRows + 5))})
 }
 
-// listsAreAboveFold measures the first rows of every list.
+// listsAreAboveFold measures the first rows of every list on a laptop, and the tabs on a phone.
 func listsAreAboveFold(s *site, b *tab, state string) {
 	s.Helper()
 	for _, view := range []string{"locks", "elections", "jobs", "shards", "sessions", "sequences", "events"} {
@@ -65,6 +68,13 @@ func listsAreAboveFold(s *site, b *tab, state string) {
 		if width := eval[int](b, `document.documentElement.scrollWidth`); width > laptopWidth {
 			s.Errorf("%s: the page of %s is %d px wide, want at most %d", state, view, width, laptopWidth)
 		}
+	}
+	b.size(phoneWidth, phoneHeight)
+	defer b.size(laptopWidth, laptopHeight)
+	b.holds(fmt.Sprint(`innerWidth === `, phoneWidth, ` && !!document.querySelector('.disclosure')`))
+	bottom := eval[float64](b, `document.getElementById('places').getBoundingClientRect().bottom + scrollY`)
+	if bottom > phoneHeight {
+		s.Errorf("%s: on a phone, the tabs end at %.0f px, want at most %d", state, bottom, phoneHeight)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/chromedp/chromedp/kb"
+
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -94,6 +96,11 @@ func TestConsoleLogin(t *testing.T) {
 		b.click("dialog:open button", "Log in")
 	}
 	b.shows("#view", "Authentication required")
+	b.leadsWith("? Login required", "icon-unknown.svg", "Log in to see this cluster")
+	b.click("#members button", "Log in")
+	b.press("worker" + kb.Tab + "wörk" + kb.Enter)
+	b.shows("#members h1", "Quorum available")
+	b.logOut()
 	as("worker", "wrong", "")
 	b.shows("dialog:open .refused", "Invalid credentials")
 	b.click("dialog:open button", "Cancel")

@@ -334,6 +334,7 @@ func TestPicturesOfFailingShards(t *testing.T) {
 func TestPicturesOfLogin(t *testing.T) {
 	b := open(t, startWithLogins(t, testenv.Plain()).Members[0].HTTPURL)
 	b.shows("#view", "Authentication required")
+	b.shows("#members h1", "Log in")
 	b.pictures("anonymous-locks")
 	b.click("#who button", "Log in")
 	b.pictures("dialog-login")

@@ -7,6 +7,7 @@ import { el } from './dom.js'
 import { bytes, count, dateAndTime, plural, quick, seconds, span } from './format.js'
 import { assess, isLearner, isSilent, leaderOf, roleOf, roundTrip, siteOf } from './health.js'
 import { since } from './live_times.js'
+import { logIn } from './login_dialog.js'
 import { leaderless, quorum } from './quorum.js'
 
 /**
@@ -32,6 +33,12 @@ const sites = new Map()
 /** denied reports whether the node rejected the status request for lack of a suitable login. */
 export const denied = () => failure?.status === 401 || failure?.status === 403
 
+/** needsLogin reports whether the node rejected the caller, and not only the permission. */
+const needsLogin = () => failure?.status === 401
+
+/** @type {Assessment} */
+const loginPrompt = { level: 'unknown', label: 'Login required', headline: 'Log in to see this cluster', impact: 'The cluster has a quorum.', troubles: [] }
+
 /** A status from before the last change of state would contradict the headline. */
 const current = () => !reach.lost && latest?.state === quorum.health?.state ? latest : null
 
@@ -47,10 +54,13 @@ export function health() {
 
 /** summary returns what needs attention, in the cluster and in the namespaces. */
 export function summary() {
+  // An outage needs no login to be seen, and comes first.
+  if (needsLogin() && health().level === 'healthy') return attention(loginPrompt, [])
   // A quorum does not show that all nodes are up. A user without the permission never learns more.
   const known = current() !== null || denied()
   const finding = known || failure ? { problems: [], unknown: !known } : null
-  return attention(health(), [{ subject: 'nodes', finding }, ...checks])
+  // Until the status arrives, a failed check may only lack a login.
+  return attention(health(), [{ subject: 'nodes', finding }, ...finding ? checks : []])
 }
 
 /**
@@ -107,7 +117,8 @@ export function drawHealth() {
     // A long list scrolls, so the keyboard must be able to focus the list.
     troubles.length > 0 && el('ul.troubles', { key: 'troubles', tabindex: 0, 'aria-label': 'Problems of the cluster' },
       ...troubles.map(t => el('li', null, t.text, t.run && ' ', t.run && el('code', null, t.run)))),
-    denied() && el('p.hint', { key: 'denied' }, 'To see the nodes, log in as a user with ', el('code', null, 'status: true'), '.'),
+    needsLogin() ? el('button.main', { key: 'login', onclick: () => logIn(quorum.changed) }, 'Log in')
+      : denied() && el('p.hint', { key: 'denied' }, 'To see the nodes, log in as a user with ', el('code', null, 'status: true'), '.'),
     now && el('div.nodes', { key: 'nodes' }, members(now.st, now.at)),
     now && upgradeReminder(now.st))]
 }

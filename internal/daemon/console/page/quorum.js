@@ -8,7 +8,7 @@ const interval = 1000, timeout = 4000 // milliseconds
 export const quorum = {
   /** @type {import('./types').Health | null} null until the node reports its health */
   health: null,
-  /** changed is called after the first poll, and when the state or the need for a login changes. */
+  /** changed is called after the first poll or a login, and when the state or the need for a login changes. */
   changed: () => {},
 }
 
