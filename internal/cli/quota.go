@@ -238,9 +238,9 @@ func quotaListCommand(c *clientFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the usage and the limits of all namespaces", Args: exactly(0),
 		Long: "List the default quota, and each namespace that has a quota or stores anything.\n" +
-			"Each column shows usage/limit; a dash means no limit. The worst-case memory of\n" +
-			"the listed namespaces, which is the sum of their byte limits, is printed to\n" +
-			"stderr.",
+			"Each column shows usage/limit; a dash means no limit. The \"worst case\" on\n" +
+			"stderr is the sum of the listed byte limits. A node needs more memory than\n" +
+			"that sum; see docs/tuning.md.",
 		Example: "  coordd quota ls\n  coordd quota ls -o json",
 	}
 	var p pageFlags

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -11,9 +10,12 @@ import (
 	"github.com/coordd/coordd/internal/test/testenv/refpage"
 )
 
+// shortPath returns the words of a command after "coordd".
+func shortPath(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.CommandPath(), "coordd ") }
+
 // commandLink returns a link to the section of a command.
 func commandLink(cmd *cobra.Command) string {
-	return "[`" + cmd.CommandPath() + "`](#" + manualName(cmd) + ")"
+	return "[`" + shortPath(cmd) + "`](#" + manualName(cmd) + ")"
 }
 
 // documentedCommands returns the visible commands below cmd that do more than group subcommands.
@@ -68,54 +70,97 @@ func allFlags(cmd *cobra.Command) []helpEntry {
 	return append(flagEntries(cmd.LocalFlags()), flagEntries(cmd.InheritedFlags())...)
 }
 
+// flagTables describes each flag once. A later command with the same flag links to the first one.
+type flagTables map[helpEntry]*cobra.Command
+
+func (first flagTables) write(p *refpage.Page, cmd *cobra.Command, flags []helpEntry) {
+	var own []helpEntry
+	var earlier []*cobra.Command
+	repeated := make(map[*cobra.Command][]string)
+	for _, f := range flags {
+		other := first[f]
+		if other == nil {
+			first[f] = cmd
+			own = append(own, f)
+			continue
+		}
+		if repeated[other] == nil {
+			earlier = append(earlier, other)
+		}
+		repeated[other] = append(repeated[other], "`--"+f.name+"`")
+	}
+	writeFlagTable(p, own)
+	for _, other := range earlier {
+		p.Text("As in", commandLink(other)+":", strings.Join(repeated[other], ", ")+".")
+	}
+}
+
+// summary returns the first paragraph of a command's help. The guides cover the later ones.
+func summary(cmd *cobra.Command) string {
+	text, _, _ := strings.Cut(cmd.Long, "\n\n")
+	if !strings.HasSuffix(text, ".") {
+		return cmd.Short + "."
+	}
+	return text
+}
+
 func TestReferenceCommands(t *testing.T) {
 	t.Parallel()
 	root := newRoot()
 	p := refpage.New("Command reference")
 	p.Text("This page lists every `coordd` command with its flags and examples.",
-		"`coordd COMMAND --help` prints the same text. [Command line](../cli.md) explains configuration,",
-		"output formats and exit codes.")
-	var commands []*cobra.Command
-	p.Table("Group", "Command", "Description")
-	for _, s := range commandSections(root) {
-		title := s.title
-		for _, e := range s.entries {
-			for _, cmd := range documentedCommands(commandOf(root, e.name)) {
-				p.Row(title, commandLink(cmd), refpage.Escape(cmd.Short))
-				commands, title = append(commands, cmd), ""
-			}
-		}
-	}
+		"`coordd COMMAND --help` and the man pages describe each command in full.",
+		"[Command line](../cli.md) explains configuration, output formats and exit codes.")
 
 	// `lock ls` inherits the flags that all client commands share, and no others.
 	global := flagEntries(root.PersistentFlags())
 	client := slices.DeleteFunc(flagEntries(commandOf(root, "lock ls").InheritedFlags()),
 		func(f helpEntry) bool { return slices.Contains(global, f) })
+	ownFlags := func(cmd *cobra.Command) (own []helpEntry, isClient bool) {
+		flags := slices.DeleteFunc(allFlags(cmd), func(f helpEntry) bool { return slices.Contains(global, f) })
+		own = slices.DeleteFunc(slices.Clone(flags), func(f helpEntry) bool { return slices.Contains(client, f) })
+		if len(flags)-len(own) != len(client) {
+			return flags, false
+		}
+		return own, true
+	}
+
+	var commands []*cobra.Command
+	var others []string
+	p.Table("Group", "Commands")
+	for _, s := range commandSections(root) {
+		var links []string
+		for _, e := range s.entries {
+			for _, cmd := range documentedCommands(commandOf(root, e.name)) {
+				commands = append(commands, cmd)
+				links = append(links, commandLink(cmd))
+				if _, isClient := ownFlags(cmd); !isClient {
+					others = append(others, "`"+shortPath(cmd)+"`")
+				}
+			}
+		}
+		p.Row(s.title, strings.Join(links, ", "))
+	}
 	p.Text("## Global flags")
 	p.Text("Every command accepts these flags.")
 	writeFlagTable(p, global)
 	p.Text("## Client flags")
-	p.Text("Commands that connect to a cluster accept these flags.")
+	p.Text("Every command accepts these flags too, except", strings.Join(others, ", ")+".")
 	writeFlagTable(p, client)
 
+	tables := make(flagTables)
 	for _, cmd := range commands {
 		p.Text("##", cmd.CommandPath())
-		writeHelpText(p, cmp.Or(cmd.Long, cmd.Short+"."))
-		p.Text("**Usage**")
 		p.Code(strings.Join(synopsis(cmd), "\n"))
-		flags := slices.DeleteFunc(allFlags(cmd), func(f helpEntry) bool { return slices.Contains(global, f) })
-		own := slices.DeleteFunc(slices.Clone(flags), func(f helpEntry) bool { return slices.Contains(client, f) })
-		switch {
-		case cmd.CommandPath() == "coordd serve":
+		writeHelpText(p, summary(cmd))
+		if cmd.CommandPath() == "coordd serve" {
 			p.Text("[Server settings](settings.md) lists the flags.")
-		case len(flags)-len(own) == len(client):
-			writeFlagTable(p, own)
-			p.Text("The command accepts the [client flags](#client-flags).")
-		default:
-			writeFlagTable(p, flags)
+		} else {
+			flags, _ := ownFlags(cmd)
+			tables.write(p, cmd, flags)
 		}
 		if cmd.HasExample() {
-			p.Text("**Examples**")
+			p.Text("Examples:")
 			writeHelpText(p, cmd.Example)
 		}
 	}

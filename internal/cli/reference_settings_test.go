@@ -19,20 +19,19 @@ import (
 // atRestart describes when a change applies, for settings that are neither reloaded nor simply read
 // at each start.
 var atRestart = map[string]string{
-	"name":                        "never: stored in the data directory",
-	"cluster":                     "never: stored in the data directory",
-	"peers":                       "restart; after bootstrap, used only as fallback addresses",
-	"join":                        "restart; after bootstrap, used only as fallback addresses",
-	"standby":                     "restart enables it; `coordd member standby NAME --off` disables it",
-	"config":                      "restart; file contents: see each setting",
-	"nats-users":                  "restart; file contents: automatically within 10 s",
-	"console-token-file":          "restart; file contents: automatically within 10 s",
-	"console-operator-token-file": "restart; file contents: automatically within 10 s",
-	"node-tls-cert":               "restart; file contents: automatically within 10 s",
-	"node-tls-key":                "restart; file contents: automatically within 10 s",
-	"node-tls-ca":                 "restart; file contents: automatically within 10 s",
-	"client-tls-ca":               "restart; file contents: automatically within 10 s",
-	"node-tls-ca-dir":             "restart; file contents: automatically within 10 s",
+	"name":                        "cannot change",
+	"cluster":                     "cannot change",
+	"peers":                       "after bootstrap, used only as fallback addresses",
+	"join":                        "after bootstrap, used only as fallback addresses",
+	"standby":                     "only `coordd member standby NAME --off` disables it",
+	"nats-users":                  "the contents reload within 10 s",
+	"console-token-file":          "the contents reload within 10 s",
+	"console-operator-token-file": "the contents reload within 10 s",
+	"node-tls-cert":               "the contents reload within 10 s",
+	"node-tls-key":                "the contents reload within 10 s",
+	"node-tls-ca":                 "the contents reload within 10 s",
+	"client-tls-ca":               "the contents reload within 10 s",
+	"node-tls-ca-dir":             "the contents reload within 10 s",
 }
 
 var (
@@ -85,17 +84,16 @@ func settingRow(f *pflag.Flag, allowed string, shared bool) []string {
 		usage = strings.Replace(usage, m[0], "", 1)
 		def = strings.TrimPrefix(m[1], "default ")
 	}
-	after := atRestart[f.Name]
-	switch {
-	case slices.Contains(reloadableFlags, f.Name):
-		after = "SIGHUP"
-	case after == "":
-		after = "restart"
-	}
 	if shared && !strings.Contains(usage, "the same on all members") {
 		usage += "; must be the same on all members"
 	}
-	return []string{"`--" + f.Name + "`<br>`$" + envName(f.Name) + "`", refpage.Escape(usage), def, allowed, after}
+	if slices.Contains(reloadableFlags, f.Name) {
+		usage += "; SIGHUP applies a change"
+	}
+	if change := atRestart[f.Name]; change != "" {
+		usage += "; " + change
+	}
+	return []string{"`--" + f.Name + "`<br>`$" + envName(f.Name) + "`", refpage.Escape(usage), def, allowed}
 }
 
 func TestReferenceSettings(t *testing.T) {
@@ -103,7 +101,8 @@ func TestReferenceSettings(t *testing.T) {
 	p := refpage.New("Server settings")
 	p.Text("This page lists the configuration options of `coordd serve`. Each setting is a flag, an",
 		"environment variable, and a key in the YAML file specified by `--config`, in that order of",
-		"precedence. A key is the flag's name without `--`.")
+		"precedence. A key is the flag's name without `--`. A change needs a restart,",
+		"unless the description says otherwise.")
 	p.Text("See [Command line](../cli.md#configuration) for the value syntax, [Deploy](../deploy.md) for a",
 		"complete configuration file, and [Tuning](../tuning.md) for choosing timeouts.",
 		"The [limits](limits.md) are not settings, but [quotas](../quotas.md) can lower some of them.")
@@ -113,7 +112,7 @@ func TestReferenceSettings(t *testing.T) {
 	file := helpSection{title: "Configuration File", entries: []helpEntry{{name: "config"}}}
 	for _, s := range append([]helpSection{file}, flagSections(cmd)...) {
 		p.Text("##", s.title)
-		p.Table("Setting", "Description", "Default", "Allowed values", "Changes apply after")
+		p.Table("Setting", "Description", "Default", "Allowed values")
 		for _, e := range s.entries {
 			if f := cmd.Flag(e.name); configurable(f) {
 				_, same := shared[f.Name]

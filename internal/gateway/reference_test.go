@@ -20,10 +20,9 @@ func (r *route) row() []string {
 	var params, headers []string
 	known := r.known()
 	_, secret := known["secret"]
-	_, indexed := known["min_index"]
 	for _, name := range slices.Sorted(maps.Keys(known)) {
 		switch {
-		case name == namespaceParam, name == clusterParam && !indexed, secret && slices.Contains(envelope, name):
+		case name == namespaceParam, name == clusterParam, secret && slices.Contains(envelope, name):
 		default:
 			params = append(params, "`"+name+"`")
 		}
@@ -52,9 +51,24 @@ var routeSections = []struct {
 	{"IDs, sequences and timestamps", []string{"ids", "sequences", "timestamps"}},
 	{"Worker pools", []string{"workers", "clock"}},
 	{"Namespaces", []string{"namespaces", "totals", "feed", "quota", "quotas"}},
-	{"Follower reads and stale reads", []string{"any", "stale"}},
 	{"Cluster administration", []string{"members", "leader", "snapshot", "upgrade", "fence"}},
 	{"Status and discovery", []string{"health", "status", "nodes", "activity", "openapi.json"}},
+}
+
+// isVariant reports whether a route repeats another one for followers or for stale reads.
+func isVariant(r *route) bool {
+	return strings.HasPrefix(r.path, "/any/") || strings.HasPrefix(r.path, "/stale/")
+}
+
+// variants lists the routes whose paths have a prefix.
+func variants(prefix string) string {
+	var all []string
+	for _, r := range routes {
+		if strings.HasPrefix(r.path, prefix) {
+			all = append(all, "`"+r.method+" "+r.path+"`")
+		}
+	}
+	return strings.Join(all, ", ")
 }
 
 func TestReferenceRoutes(t *testing.T) {
@@ -67,7 +81,7 @@ func TestReferenceRoutes(t *testing.T) {
 		"[`"+clusterHeader+"` header](http.md#stay-with-one-cluster). *session* stands for the",
 		"[fields of a session request](../protocol.md#session-requests-and-retries):",
 		"`"+strings.Join(envelope, "`, `")+"`.")
-	rest := slices.Clone(routes)
+	rest := slices.DeleteFunc(slices.Clone(routes), isVariant)
 	for _, s := range routeSections {
 		p.Text("##", s.title)
 		p.Table("Route", "Description", "Parameters", "Headers")
@@ -84,6 +98,11 @@ func TestReferenceRoutes(t *testing.T) {
 	if len(rest) > 0 {
 		t.Fatalf("routes without a section: %v; add them to routeSections", rest)
 	}
+	p.Text("## Follower reads and stale reads")
+	p.Text("These routes have the parameters of the route without their first segment.")
+	p.Text("Any node serves", variants("/any/")+".", "The read is linearizable, unless you add",
+		"[`min_index` and `cluster`](http.md#follower-reads).")
+	p.Text("A node's local, possibly stale state serves", variants("/stale/")+".", "These reads work without a leader.")
 	p.Check(t, "routes.md")
 }
 

@@ -37,6 +37,19 @@ func labelsCell(f *dto.MetricFamily) string {
 	return strings.Join(labels, ", ")
 }
 
+// description shortens the sentences that many help texts share, which the page states once.
+func description(f *dto.MetricFamily) string {
+	const replicated = "All nodes report the same value; aggregate with max()."
+	help := refpage.Escape(f.GetHelp())
+	if f.GetType() == dto.MetricType_COUNTER {
+		help = strings.Replace(help, replicated+" Absent while a restarted node catches up.", replicated, 1)
+	}
+	return strings.NewReplacer(replicated, "*Replicated*.",
+		"Only the leader exports this metric.", "Only on the leader.",
+		"Only a leader with --metrics-names exports this metric.", "Only on a leader with `--metrics-names`.",
+	).Replace(help)
+}
+
 func TestReferenceMetrics(t *testing.T) {
 	t.Parallel()
 	p := refpage.New("Prometheus metrics")
@@ -49,6 +62,8 @@ func TestReferenceMetrics(t *testing.T) {
 		"[protocol verb](../protocol.md#subjects), such as `"+verb.LockAcquire.Name+"`, or an",
 		"[HTTP route](routes.md). The `code` label is `OK`, an [error code](errors.md), or `CANCELED`",
 		"if an HTTP client disconnected before the response.")
+	p.Text("All nodes report the same value of a metric that is marked *replicated*, so aggregate it with",
+		"`max`. A replicated counter is absent while a restarted node catches up.")
 	p.Table("Metric", "Type", "Labels", "Description")
 	m := withAllSeries()
 	m.MustRegister(usage.Memory{}, usage.NewNamespaces(func(visit func(*machine.QuotaInfo)) bool {
@@ -59,7 +74,7 @@ func TestReferenceMetrics(t *testing.T) {
 	all := gather(t, m)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if f := all[name]; strings.HasPrefix(name, namespace+"_") {
-			p.Row("`"+name+"`", strings.ToLower(f.GetType().String()), labelsCell(f), refpage.Escape(f.GetHelp()))
+			p.Row("`"+name+"`", strings.ToLower(f.GetType().String()), labelsCell(f), description(f))
 		}
 	}
 	p.Check(t, "metrics.md")
