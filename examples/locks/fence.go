@@ -77,8 +77,8 @@ func lost(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	s.Outage(12 * time.Second) // the cluster does not respond
-	fmt.Fprintln(out, "after a 12 s outage:", l.Valid())
+	s.Outage(7 * time.Second) // under half of the TTL, which a holder survives whenever it begins
+	fmt.Fprintln(out, "after a 7 s outage:", l.Valid())
 	s.Outage(16 * time.Second)
 	<-l.Context().Done()
 	fmt.Fprintln(out, "after a 16 s outage:", context.Cause(l.Context()))

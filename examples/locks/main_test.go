@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -13,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// want is the expected output of each demo, which docs/locks.md also shows.
+// want is the expected output of each demo.
 var want = map[string]string{
 	"exclusive": "lock is held by other client\nacquired until this function returns; ctx is canceled if the lock is lost: <nil>\n",
 	"reentrant": "acquired twice, same fencing token: true\nreleased once, still held: true\n",
@@ -31,7 +32,7 @@ var want = map[string]string{
 20 s  a checks its lock: session expired
 20 s  balance 50
 `,
-	"lost": "after a 12 s outage: <nil>\nafter a 16 s outage: session expired\n",
+	"lost": "after a 7 s outage: <nil>\nafter a 16 s outage: session expired\n",
 }
 
 func TestDemosRun(t *testing.T) {
@@ -54,7 +55,7 @@ func TestDemosRun(t *testing.T) {
 	}
 }
 
-// TestDemoOutputMatchesGuide checks that the guide shows the output of the paused and lost demos.
+// TestDemoOutputMatchesGuide checks that the guide shows the output of the paused demo.
 func TestDemoOutputMatchesGuide(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../../docs/locks.md")
@@ -62,9 +63,25 @@ func TestDemoOutputMatchesGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	shown := strings.ReplaceAll(string(guide), "\n    ", "\n")
-	for _, name := range []string{"paused", "lost"} {
-		if !strings.Contains(shown, want[name]) {
-			t.Errorf("the guide does not show what %s prints", name)
+	if !strings.Contains(shown, want["paused"]) {
+		t.Errorf("the guide lacks the output of the paused demo, want:\n%s", want["paused"])
+	}
+}
+
+// The guide's rule for choosing a TTL must hold whenever the outage begins between two renewals.
+func TestHolderSurvivesOutageOfAlmostHalfTheTTL(t *testing.T) {
+	t.Parallel()
+	for begin := time.Duration(0); begin <= 5*time.Second; begin += 490 * time.Millisecond {
+		s := coorddtest.New(t)
+		l, err := s.Client().Lock(t.Context(), "account/7")
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Advance(begin)
+		s.Outage(7 * time.Second)
+		s.Advance(15 * time.Second)
+		if err := l.Valid(); err != nil {
+			t.Errorf("after an outage of 7 s that began at %v, Valid returned %v, want nil", begin, err)
 		}
 	}
 }

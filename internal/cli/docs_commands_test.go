@@ -26,8 +26,9 @@ var (
 // wrongCalls returns the nonexistent commands and flags that the code in text uses.
 func wrongCalls(root *cobra.Command, text string) (wrong []string) {
 	text = regexp.MustCompile(`\\\n\s*`).ReplaceAllString(text, " ")
-	text = strings.ReplaceAll(text, "```", "\n")        // code fences are not spans
-	text = strings.ReplaceAll(text, " -n coordd ", " ") // the namespace of kubectl or helm
+	text = strings.ReplaceAll(text, "```", "\n")             // code fences are not spans
+	text = strings.ReplaceAll(text, " -n coordd ", " ")      // the namespace of kubectl or helm
+	text = strings.ReplaceAll(text, "/var/lib/coordd ", " ") // the data directory
 	for _, code := range documentedCode.FindAllString(text, -1) {
 		for _, m := range documentedCall.FindAllStringSubmatch(strings.Trim(strings.ReplaceAll(code, "\n", " "), "`"), -1) {
 			call := documentedEnd.Split(m[1], 2)[0]

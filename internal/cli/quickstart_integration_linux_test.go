@@ -57,19 +57,17 @@ func TestQuickstartCommandsMatchOutput(t *testing.T) {
 	dir, programs := t.TempDir(), 0
 	env := append(os.Environ(), "COORDD_NATS_URL="+urls, "COORDD_TIMEOUT="+testenv.Timeout.String(), "GOFLAGS="+goFlags())
 	env = append(env, "COORDD_HTTP_URL="+here.Replace("http://127.0.0.1:8411"))
-	inDir := strings.NewReplacer("go run ", "go run "+dir+"/", "python3 ", "python3 -B "+dir+"/")
+	inDir := strings.NewReplacer("go run ", "go run "+dir+"/")
 	reported := ""
 	for _, b := range fenced.FindAllStringSubmatch(readmeSteps(t, readme)+steps, -1) {
 		switch b[1] {
-		case "go", "python":
+		case "go":
 			programs++
 			text := b[2]
 			if strings.Contains(text, "://") {
 				t.Fatalf("a program names a URL, want a connection from the environment:\n%s", text)
 			}
-			for _, name := range []string{"hello.go", "hello.py", "mine.go"} { // a command may use any name
-				check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
-			}
+			check(t, os.WriteFile(filepath.Join(dir, "mine.go"), []byte(text), 0o600))
 		case "sh":
 			if strings.Contains(b[2], `"leader"`) { // a busy host may briefly have no leader
 				testenv.Eventually(t, "a leader", func() bool {
@@ -90,34 +88,20 @@ func TestQuickstartCommandsMatchOutput(t *testing.T) {
 			}
 		}
 	}
-	if programs != 3 {
-		t.Errorf("found %d programs, want 3", programs)
+	if programs != 1 {
+		t.Errorf("found %d programs, want 1", programs)
 	}
 }
 
-// readmeSteps returns the README's examples in the quickstart's format. The README gives the
-// commands that run its programs inline, and shows no output.
+// readmeSteps returns the README's examples in the quickstart's format. The README shows no output.
 func readmeSteps(t *testing.T, readme string) string {
 	t.Helper()
-	block := func(language, text string) string { return "\n```" + language + "\n" + text + "\n```\n" }
-	_, examples, _ := strings.Cut(readme, "\n## Examples\n")
-	blocks := fenced.FindAllString(examples, -1)
-	commands := regexp.MustCompile("and run `([^`]+)`").FindAllStringSubmatch(examples, -1)
-	if len(blocks) != 3 || len(commands) != 2 {
-		t.Fatalf("the README has %d examples and %d inline commands, want 3 and 2", len(blocks), len(commands))
+	blocks := fenced.FindAllString(readme, -1)
+	if len(blocks) != 2 {
+		t.Fatalf("the README has %d code blocks, want 2: the start and the examples", len(blocks))
 	}
-	steps := blocks[2] + block("text", `{"name":"invoices","mode":"EXCLUSIVE","fence":"1","token":"1","expires_in":"1s"}`)
-	for i, command := range commands {
-		steps += blocks[i] + "\n"
-		if strings.Contains(command[1], "python3") {
-			if _, err := exec.LookPath("python3"); err != nil {
-				t.Log("skipping the Python example:", err)
-				continue
-			}
-		}
-		steps += block("sh", command[1]) + block("text", "fencing token 1")
-	}
-	return steps
+	const output = "fencing token 1\n01a2e527-7637-7000-8000-000100006428\nreport written\n"
+	return strings.ReplaceAll(blocks[1], "bin/coordd", "coordd") + "\n```text\n" + output + "```\n"
 }
 
 // goFlags lets `go run` use the packages that were built for this test.

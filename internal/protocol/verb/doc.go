@@ -25,7 +25,7 @@
 //     an example and argument completion. Call rolling.Require before a write. If the verb succeeds
 //     for an unknown name, add its reply to describesNothing, so that the command names its namespace.
 //
-// Then describe the fields in docs/protocol.md and the release in docs/reference/versions.md and
+// Then describe the fields in coordd.proto, and the release in docs/reference/versions.md and
 // the changelog. Run `make generate` again for the reference tables, and `make test test-slow`. Tests
 // fail if a verb lacks a handler, if a row is incomplete, or if a verb and its kind disagree. Other
 // tests name the lists of test cases that lack the verb, such as the floods of `make test-isolation`.

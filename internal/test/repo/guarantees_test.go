@@ -15,7 +15,7 @@ var (
 )
 
 // TestGuaranteesNameExistingTests checks that testdata/guarantees.md has one row for each promise
-// of docs/guarantees.md, and that each row names existing tests or make targets.
+// of the two pages, and that each row names existing tests or make targets.
 func TestGuaranteesNameExistingTests(t *testing.T) {
 	t.Parallel()
 	load := func(path string) string {
@@ -26,7 +26,8 @@ func TestGuaranteesNameExistingTests(t *testing.T) {
 		return text
 	}
 	var promises, covered []string
-	for _, m := range guaranteeItem.FindAllStringSubmatch(load("docs/guarantees.md"), -1) {
+	pages := load("docs/guarantees.md") + load("docs/reference/failures.md")
+	for _, m := range guaranteeItem.FindAllStringSubmatch(pages, -1) {
 		promises = append(promises, m[1])
 	}
 	makefile, known := load("Makefile"), sources{}
@@ -49,6 +50,8 @@ func TestGuaranteesNameExistingTests(t *testing.T) {
 			}
 		}
 	}
+	slices.Sort(promises)
+	slices.Sort(covered)
 	if len(promises) == 0 || !slices.Equal(promises, covered) {
 		t.Errorf("the page and the table differ:\npage:  %q\ntable: %q", promises, covered)
 	}

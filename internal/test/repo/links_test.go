@@ -104,6 +104,24 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
+// The README links to the index, so every page is two clicks away.
+func TestIndexListsEveryPage(t *testing.T) {
+	t.Parallel()
+	index, err := fromRoot("docs/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = fs.WalkDir(os.DirFS(filepath.Join(top, "docs")), ".", func(page string, _ fs.DirEntry, err error) error {
+		if path.Ext(page) == ".md" && page != "README.md" && !strings.Contains(index, "]("+page+")") {
+			t.Errorf("docs/README.md has no link to %s, want one for every page", page)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestLinkCheckDetectsDeadLink(t *testing.T) {
 	t.Parallel()
 	files := map[string]string{
