@@ -32,6 +32,16 @@ func TestClientsJavaGuidePrintsPrograms(t *testing.T) {
 			t.Errorf("docs/java.md has no block that equals %s, want the program verbatim", file.Name())
 		}
 	}
+	for language, file := range map[string]string{
+		"java":       "testdata/spring/src/main/java/com/example/billing/InvoiceJob.java",
+		"properties": "testdata/spring/src/main/resources/application.properties",
+	} {
+		text, err := os.ReadFile(file)
+		testenv.Must(t, err)
+		if !strings.Contains(string(guide), "```"+language+"\n"+string(text)+"```\n") {
+			t.Errorf("docs/java.md has no block that equals %s, want the file verbatim", file)
+		}
+	}
 }
 
 // javaGuide runs the programs of docs/java.md.
