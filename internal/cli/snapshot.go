@@ -316,8 +316,8 @@ func memberRecoverCommand() *cobra.Command {
 			"stored only on the lost members are discarded. To confirm, pass\n" +
 			"--accept-loss.\n\n" +
 			"Make sure that no other member of the old cluster is running or will be\n" +
-			"restarted. Choose the member with the highest term and index; a node logs both\n" +
-			"at startup.\n\n" +
+			"restarted. Choose the member with the highest term and then last_index in\n" +
+			"`coordd status -o json`, which works without a quorum.\n\n" +
 			"Like a cluster restored from a snapshot, the new cluster has a new cluster ID,\n" +
 			"ID domain and range of fencing tokens. Integer IDs, worker pools and timestamps\n" +
 			"are blocked until you run `seq advance`, `worker confirm` and\n" +

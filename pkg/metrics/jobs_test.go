@@ -9,10 +9,12 @@ import (
 // withAllSeries returns metrics in which every family has a series.
 func withAllSeries() *Metrics {
 	m := New(Build{})
-	job := NamedJob{Namespace: "default", Name: "backup", ConsecutiveFailures: 3, Overdue: true}
+	job := NamedJob{Namespace: "default", Name: "backup", ConsecutiveFailures: 3, Overdue: true, MissedRun: true}
 	group := NamedShardGroup{Namespace: "default", Name: "g", State: "degraded", Unhealthy: UnhealthyShards{Stuck: 1}}
+	groups := []NamedShardGroup{group,
+		{Namespace: "default", Name: "h", State: "down"}, {Namespace: "default", Name: "i", State: "stopped"}}
 	m.SetSource(func() State {
-		return State{CaughtUp: true, Jobs: &Jobs{Named: []NamedJob{job}}, Shards: &Shards{Named: []NamedShardGroup{group}},
+		return State{CaughtUp: true, Jobs: &Jobs{Named: []NamedJob{job}}, Shards: &Shards{Named: groups},
 			Replica: &coorddv1.ReplicaStatus{Result: "agrees"}}
 	})
 	return m
@@ -24,7 +26,7 @@ func TestJobAndShardGaugesAreAbsentOnFollowers(t *testing.T) {
 	leader := gather(t, m)
 	m.SetSource(func() State { return State{CaughtUp: true} })
 	follower := gather(t, m)
-	for _, name := range []string{"jobs", "jobs_failing", "job_consecutive_failures", "job_overdue",
+	for _, name := range []string{"jobs", "jobs_failing", "job_consecutive_failures", "job_overdue", "job_incomplete",
 		"shard_groups", "shards_unhealthy", "shard_workers_broken", "shard_group_state", "shard_group_unhealthy_shards"} {
 		if leader["coordd_"+name] == nil {
 			t.Errorf("the leader's scrape omits %s, want a series", name)
