@@ -134,7 +134,7 @@ func lockGetCommand(c *clientFlags) *cobra.Command {
 		Long: "Show the state, holders and waiters of a lock. SINCE is the time when a\n" +
 			"holder acquired the lock or a waiter joined the queue. It is empty with --stale.\n\n" +
 			wallClockNote,
-		Example: "  coordd lock get billing/42", ValidArgsFunction: c.completeNames(lockNames),
+		Example: "  coordd lock get orders/42", ValidArgsFunction: c.completeNames(lockNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkName("lock", args[0]); err != nil {
 				return err
@@ -217,9 +217,9 @@ func lockReleaseCommand(c *clientFlags) *cobra.Command {
 			"expired. With --now, the lock becomes available immediately, and only the\n" +
 			"fencing token protects the resource.",
 		Example: "  # Release a lock held by session 7\n" +
-			"  coordd lock release billing/42 --session 7 --secret-file s --fence 12\n\n" +
+			"  coordd lock release orders/42 --session 7 --secret-file s --fence 12\n\n" +
 			"  # Revoke a lock from a stuck holder\n" +
-			"  coordd lock release billing/42 --force --reason 'worker-7 is stuck'",
+			"  coordd lock release orders/42 --force --reason 'worker-7 is stuck'",
 		Args: exactly(1), ValidArgsFunction: c.completeNames(lockNames),
 	}
 	var (

@@ -354,7 +354,7 @@ func lockUnmarkCommand(c *clientFlags) *cobra.Command {
 		Use:               "unmark NAME [KEY]",
 		Short:             "Delete a mark so that a job can run again",
 		Args:              atMost(2),
-		Example:           "  coordd lock unmark nightly 2026-12-22\n  coordd lock unmark nightly --all",
+		Example:           "  coordd lock unmark nightly 2026-12-22T02:00:00Z/cron/24h\n  coordd lock unmark nightly --all",
 		ValidArgsFunction: c.completeNames(markedNames),
 	}
 	all := cmd.Flags().Bool("all", false, "delete all marks for the lock")

@@ -66,9 +66,9 @@ func lockRunCommand(c *clientFlags) *cobra.Command {
 			"  128+n     COMMAND was killed by signal n",
 		Annotations: map[string]string{annotationInterrupt: "own", annotationRunsChild: "yes"},
 		Example: "  # Run now, or exit with code 3 if the lock is held\n" +
-			"  coordd lock run billing/42 -- ./nightly-report\n\n" +
+			"  coordd lock run orders/42 -- ./nightly-report\n\n" +
 			"  # Wait up to ten minutes for the lock\n" +
-			"  coordd lock run billing/42 --wait 10m -- ./nightly-report\n\n" +
+			"  coordd lock run orders/42 --wait 10m -- ./nightly-report\n\n" +
 			"  # Share the lock with other readers\n" +
 			"  coordd lock run catalogue --shared --wait forever -- ./read-it\n\n" +
 			"  # Allow at most four concurrent builds\n" +

@@ -57,9 +57,9 @@ func lockWatchCommand(c *clientFlags) *cobra.Command {
 			"history; a MISSED line shows how many changes are no longer available.\n\n" +
 			"AT is cluster time: the number of seconds since the cluster was created.\n\n" +
 			streamEnd,
-		Example: "  coordd lock watch billing/42\n\n" +
+		Example: "  coordd lock watch orders/42\n\n" +
 			"  # Show only expirations\n" +
-			"  coordd lock watch billing/42 -o json | jq 'select(.kind == \"EXPIRED\")'",
+			"  coordd lock watch orders/42 -o json | jq 'select(.kind == \"EXPIRED\")'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkName("lock", args[0]); err != nil {
 				return err
@@ -124,9 +124,9 @@ func lockWhyCommand(c *clientFlags) *cobra.Command {
 			"AT is cluster time: the number of seconds since the cluster was created. TIME is\n" +
 			"the corresponding wall-clock time.\n\n" +
 			wallClockNote,
-		Example: "  coordd lock why billing/42\n\n" +
+		Example: "  coordd lock why orders/42\n\n" +
 			"  # Print the kind and reason of each change\n" +
-			"  coordd lock why billing/42 -o json | jq -r '.timeline[] | .kind + \" \" + .reason'",
+			"  coordd lock why orders/42 -o json | jq -r '.timeline[] | .kind + \" \" + .reason'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := checkName("lock", args[0]); err != nil {
 				return err

@@ -181,7 +181,7 @@ descriptions:
       the leader's clock, which is the default. With per, time only validates the leader's clock.
     elapsed: >-
       How long ago the scheduler started the caller, measured anew in each attempt. With cron, it selects
-      the run of that start. With key, a mark that has expired since the start still counts. Not valid with per.
+      the run of that start. With key, a mark that has expired since the start still counts. It has no effect with per.
     by_time: Makes all cron keys with the same scheduled time one run, so that an edited schedule repeats no run.
     fence: The fencing token of the hold under which the job is about to start.
     runs: The number of completed runs to return for each job, up to 100. The default is 1.
