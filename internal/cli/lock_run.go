@@ -191,6 +191,7 @@ func (c *clientFlags) lockRun(name, path string, argv []string, o *lockRunFlags,
 			return o.maxHold > 0 && h.session.Remaining()-h.lock.Remaining() > 10*time.Millisecond
 		},
 		LossReason: h.lossReason,
+		Explain:    o.explain,
 		Env:        runEnv(name, h, run),
 	}
 	var end supervise.Result

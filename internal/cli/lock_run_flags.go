@@ -43,6 +43,15 @@ type lockRunFlags struct {
 	graceGiven  bool
 	waitFor     time.Duration // 0 means a single attempt
 	waitForever bool
+	explain     func(error) error // see callopt.Options.OnConnect
+}
+
+// connecting returns the context for the connection that holds the lock or reservation.
+func (o *lockRunFlags) connecting(ctx context.Context) context.Context {
+	return callopt.With(ctx, func(call *callopt.Options) {
+		call.Grace = o.grace
+		call.OnConnect = func(explain func(error) error) { o.explain = explain }
+	})
 }
 
 // addChildFlags adds the flags shared by all commands that run a child process while holding a lock
@@ -195,7 +204,7 @@ func (c *clientFlags) acquire(ctx context.Context, name string, o *lockRunFlags)
 		opts = append(opts, client.WithOwner(o.owner))
 	}
 	w := newOutageWait(os.Stderr, o.waitForever, o.waitFor)
-	cl, err := w.connect(callopt.With(ctx, func(call *callopt.Options) { call.Grace = o.grace }), c, opts...)
+	cl, err := w.connect(o.connecting(ctx), c, opts...)
 	if err != nil {
 		return nil, o.remapExitCode(err)
 	}

@@ -15,7 +15,6 @@ import (
 
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/cli/supervise"
-	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/pkg/client"
 )
 
@@ -100,6 +99,7 @@ func (c *clientFlags) seqRun(name, path string, argv []string, o *lockRunFlags, 
 		KeepDaemons: o.keepDaemons,
 		Warn:        warn,
 		Watchdog:    watchdog,
+		Explain:     o.explain,
 		Env: supervise.Environ(run, map[string]string{
 			"COORDD_NUMBER":    strconv.FormatInt(r.number.Number(), 10),
 			"COORDD_FENCE":     strconv.FormatUint(r.number.Fence(), 10),
@@ -171,7 +171,7 @@ func (c *clientFlags) reserveNumber(ctx context.Context, name string, o *lockRun
 	if o.owner != "" {
 		opts = append(opts, client.WithOwner(o.owner))
 	}
-	cl, err := c.connect(callopt.With(ctx, func(call *callopt.Options) { call.Grace = o.grace }), opts...)
+	cl, err := c.connect(o.connecting(ctx), opts...)
 	if err != nil {
 		return nil, err
 	}

@@ -118,6 +118,9 @@ func Connect(ctx context.Context, url string, opts ...Option) (*Client, error) {
 	c.conn.limiter = acquireLimiter(key) // no session exists yet that could read the field
 	a.client.Store(c)
 	c.conn.recordServer()
+	if report := callopt.Of(ctx).OnConnect; report != nil {
+		report(c.conn.explainDisconnect)
+	}
 	return c, nil
 }
 

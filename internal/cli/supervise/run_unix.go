@@ -42,6 +42,8 @@ type Options struct {
 	MaxHoldReached func() bool
 	// LossReason returns the server's reason for the lock loss, or "". Optional.
 	LossReason func() string
+	// Explain adds the reason that renewals fail to an error. Optional.
+	Explain func(error) error
 	// KeepOnLost lets the command continue when the lock is lost.
 	KeepOnLost bool
 	// KeepDaemons prevents Run from killing processes that the command leaves behind, and processes
@@ -213,7 +215,7 @@ func (r *runner) check() time.Duration {
 		if r.o.MaxHoldReached != nil && r.o.MaxHoldReached() {
 			reason = "the lock is about to reach --max-hold"
 		}
-		r.o.Warn("%s; terminating the command, %s remaining", reason, left.Round(time.Millisecond))
+		r.o.warnUnrenewed("%s; terminating the command, %s remaining", reason, left.Round(time.Millisecond))
 		if r.stopDeadline.IsZero() {
 			r.p.terminate()
 		}
@@ -260,19 +262,19 @@ func (r *runner) warnStopTimeout() {
 // terminateOnLoss kills the command because the lock is lost, and reports the reason. Remaining can
 // reach zero before or after the context is canceled, so the cause may not be available yet.
 func (r *runner) terminateOnLoss() {
-	reason := "the " + r.o.noun() + " expired"
+	reason, warn := "the "+r.o.noun()+" expired", r.o.warnUnrenewed
 	if ctx := r.hold.Context(); ctx.Err() != nil {
-		reason = "the " + r.o.noun() + " was lost: " + r.o.reason(ctx)
+		reason, warn = "the "+r.o.noun()+" was lost: "+r.o.reason(ctx), r.o.Warn
 	}
 	if r.lost && r.killed {
 		return
 	}
 	r.lost = true
 	if r.o.KeepOnLost {
-		r.o.Warn("%s; the command keeps running (--on-lost ignore)", reason)
+		warn("%s; the command keeps running (--on-lost ignore)", reason)
 		return
 	}
-	r.o.Warn("%s; terminating the command", reason)
+	warn("%s; terminating the command", reason)
 	r.p.signal(unix.SIGTERM)
 	r.kill()
 }
@@ -286,6 +288,15 @@ func (r *runner) kill() {
 }
 
 func (o *Options) noun() string { return cmp.Or(o.Noun, "lock") }
+
+// warnUnrenewed is like Warn, but adds the reason that renewals fail, such as a rejected login.
+func (o *Options) warnUnrenewed(format string, args ...any) {
+	err := fmt.Errorf(format, args...)
+	if o.Explain != nil {
+		err = o.Explain(err)
+	}
+	o.Warn("%v", err)
+}
 
 // reason describes why the lock was lost.
 func (o *Options) reason(ctx context.Context) string {

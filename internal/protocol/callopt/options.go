@@ -18,6 +18,8 @@ type Options struct {
 	// OnLookup receives the user's namespaces. Connect reads it. The client looks up its namespace
 	// only for a request that needs one.
 	OnLookup func(*natsconn.Namespaces)
+	// OnConnect receives a function from Connect. While reconnects fail, it adds the cause to an error.
+	OnConnect func(explain func(error) error)
 
 	// FailFast reports whether a request that has not reached a leader should fail immediately.
 	// Unlike a cancellation, it never interrupts an attempt, so the outcome stays known.
