@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net"
@@ -58,7 +59,8 @@ func checkCommand() *cobra.Command {
 		}
 		// Ignore a list of URLs in the environment: the Python and JavaScript clients use the same
 		// variable to list all nodes.
-		if !onCommandLine(f.Lookup("http-url")) && strings.Contains(n.url, ",") {
+		ignored := !onCommandLine(f.Lookup("http-url")) && strings.Contains(n.url, ",")
+		if ignored {
 			n.url = ""
 		}
 		var fileErr error
@@ -68,6 +70,9 @@ func checkCommand() *cobra.Command {
 			}
 		}
 		report, err := n.fetch(cmd.Context())
+		if err != nil && ignored {
+			err = fmt.Errorf("%w; this command checks one node, so it ignored the list of URLs in http-url", err)
+		}
 		if err != nil && fileErr != nil {
 			// An invalid configuration file does not make a running node unhealthy, but it may
 			// explain why the node was not found.
