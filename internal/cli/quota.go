@@ -34,7 +34,7 @@ var quotaResources = []quotaResource{
 	{"holds", "maximum number of holds"},
 	{"waiters", "maximum number of waiters at locks, barriers and latches"},
 	{"marks", "maximum number of job marks"},
-	{"takes", "maximum number of retained results of HTTP lock requests"},
+	{"takes", "maximum number of HTTP lock requests that are remembered for retries"},
 	{"jobs", "maximum number of job records"},
 	{"shard-groups", "maximum number of shard group records"},
 }

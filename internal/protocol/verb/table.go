@@ -566,7 +566,7 @@ var (
 		Name: "upgrade.finish", Scope: Admin, Access: Write, Audit: true,
 		Request: new(pb.UpgradeFinishRequest), Reply: new(pb.UpgradeFinishReply),
 		Route: "POST /upgrade/finish", Since: version.V050, NamesVersion: true,
-		Doc: "Finish an upgrade, which enables the new formats and ends the rollback.",
+		Doc: "Finish an upgrade, which enables the new formats and makes a rollback impossible.",
 	})
 	FenceAdvance = add(Spec{
 		Name: "fence.advance", Scope: Operator, Access: Write, Audit: true,

@@ -248,7 +248,7 @@ func replyHandOver(_ operation, r *machine.Reply) *coorddv1.LockHandOverReply {
 
 func buildForce(_ operation, m *coorddv1.LockForceReleaseRequest) (machine.Body, *coorddv1.Error) {
 	if m.Fence == 0 {
-		return nil, BadRequest("fence is required; use the fencing token reported by lock.get")
+		return nil, BadRequest("fence is required; send the current fencing token of the holder")
 	}
 	if bad := checkText("reason", m.Reason, machine.MaxReasonBytes); bad != nil {
 		return nil, bad
