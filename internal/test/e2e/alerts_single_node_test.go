@@ -105,22 +105,28 @@ func startSingleNode(t *testing.T, bin string, missing map[string]string) (all [
 				"--nats-url", unlogged.NATSURL, "--timeout", "1m"))
 		}, []string{"CoorddAuditRecordsDropped"}})
 
-	outside, err := server.NewServer(&server.Options{ServerName: "outside", Host: "127.0.0.1", Port: freePorts(t, 1)[0], NoLog: true, NoSigs: true})
-	if err != nil {
-		t.Fatal(err)
+	// The faults run at the same time, so each has its own NATS server.
+	startNATS := func() *server.Server {
+		s, err := server.NewServer(&server.Options{ServerName: "outside", Host: "127.0.0.1", Port: freePorts(t, 1)[0], NoLog: true, NoSigs: true})
+		testenv.Must(t, err)
+		s.Start()
+		t.Cleanup(s.Shutdown)
+		return s
 	}
-	outside.Start()
-	t.Cleanup(outside.Shutdown)
+	outside, shared := startNATS(), startNATS()
+	add("coordd-outside", func(nd *node) { nd.UseExternalNATS(outside.ClientURL()) },
+		singleNodeFault{"the external NATS server stops", func(context.Context) { outside.Shutdown() },
+			[]string{"CoorddNATSLost", "CoorddLeaderWithoutNATS"}})
+
 	younger := newClusterWith(t, testenv.Plain(), bin, 1).Members[0]
 	younger.Unset("--peers", "--nats-routes")
-	younger.UseExternalNATS(outside.ClientURL())
-	add("coordd-outside", func(nd *node) {
-		nd.UseExternalNATS(outside.ClientURL())
-	}, singleNodeFault{"another cluster starts on the same subjects", func(context.Context) {
-		if err := younger.Launch(); err != nil {
-			t.Error(err)
-		}
-	}, []string{"CoorddNATSShared"}}, singleNodeFault{"the external NATS server stops", func(context.Context) { outside.Shutdown() }, []string{"CoorddNATSLost", "CoorddLeaderWithoutNATS"}})
+	younger.UseExternalNATS(shared.ClientURL())
+	add("coordd-shared", func(nd *node) { nd.UseExternalNATS(shared.ClientURL()) },
+		singleNodeFault{"another cluster starts on the same subjects", func(context.Context) {
+			if err := younger.Launch(); err != nil {
+				t.Error(err)
+			}
+		}, []string{"CoorddNATSShared"}})
 
 	if err := exec.Command("strace", "-qq", "-o", "/dev/null", "true").Run(); err != nil {
 		for _, alert := range []string{"CoorddDiskSlow", "CoorddSlowRequests", "CoorddCommitsStalled"} {
