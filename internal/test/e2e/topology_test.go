@@ -118,10 +118,26 @@ func newTopologyRun(t *testing.T, binary string) *topologyRun {
 			r.groups = append(r.groups, r.startContenders(topology, kind))
 		}
 	}
+	r.warmUpWaiters()
 	if t.Failed() {
 		t.FailNow()
 	}
 	return r
+}
+
+// warmUpWaiters runs one wait without a time check. A JVM loads its classes in its first call, which
+// takes a second if all JVMs share two cores.
+func (r *topologyRun) warmUpWaiters() {
+	r.phase = "warm-up"
+	r.eachGroup(r.repeatWait)
+	r.eachGroup(func(g *contenders) error {
+		return testenv.Poll("the first wait", func() error {
+			if ends := g.waiter.ends(); len(ends) != 1 || ends[0].code != coorddv1.CodeWaitTimeout {
+				return fmt.Errorf("the calls ended with %+v, want one %s", ends, coorddv1.CodeWaitTimeout)
+			}
+			return nil
+		})
+	})
 }
 
 func (r *topologyRun) startContenders(via topology, kind clientKind) *contenders {
@@ -233,7 +249,7 @@ var endsOfLimitedWait = []string{
 func (r *topologyRun) checkWait(g *contenders) (ended bool, err error) {
 	ends := g.waiter.ends()
 	switch {
-	case g.waits == 0:
+	case g.waits <= 1: // see warmUpWaiters
 		return true, nil
 	case len(ends) < g.waits && r.stalls.since(g.called) > topologyFault:
 		return false, fmt.Errorf("a wait of %v is still running after %v, want its end", limitedWait, topologyFault)
