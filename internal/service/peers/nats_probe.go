@@ -156,8 +156,16 @@ func (m *Monitor) sendProbes() uint64 {
 
 func (m *Monitor) probeSubject(name string) string { return m.addPrefix(subjects.Node(name, "probe")) }
 
+// probePadding fills an Ethernet packet, so that a probe also detects a route that drops only large
+// packets. nats-server may write the first 512 bytes separately. Every release ignores the body.
+var probePadding = make([]byte, 512+1500)
+
 func (m *Monitor) sendProbe(name, reply string) error {
-	return m.Link.Publish(m.cfg.InternalConn, &nats.Msg{Subject: m.probeSubject(name), Reply: reply})
+	msg := &nats.Msg{Subject: m.probeSubject(name), Reply: reply}
+	if !m.cfg.ExternalNATS { // an external server may have a lower max_payload
+		msg.Data = probePadding
+	}
+	return m.Link.Publish(m.cfg.InternalConn, msg)
 }
 
 // decodeProbe returns nil unless msg is a response from this cluster. Releases before 0.6.0 do not

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -148,6 +149,24 @@ func (g *grayCluster) inject(failure grayFailure, h *holders, rnd *rand.Rand) gr
 	g.heal()
 	h.awaitHealthy()
 	return grayResult{stall, h.takeLost()}
+}
+
+// TestNetRoutesDropLargePackets checks that the leader detects the fault without client traffic.
+// Otherwise a client's large request has to block one route after another before the leader yields.
+func TestNetRoutesDropLargePackets(t *testing.T) {
+	g := newGrayCluster(t, 3)
+	leader := g.waitLeader(nil)
+	g.cutEach(g.Others(leader), func(to string) []cut {
+		cuts := both(leader.Name, to, portRoutes)
+		cuts[0].above, cuts[1].above = 1400, 1400
+		return cuts
+	})
+	testenv.Must(t, testenv.PollFor(grayFailureTime, "another leader", func() error {
+		if now := g.leader(); now == nil || now == leader {
+			return fmt.Errorf("%s has not transferred leadership, want a transfer", leader.Name)
+		}
+		return nil
+	}))
 }
 
 // TestNetStalledCommits stalls the followers' disks. The leader passes heartbeats, and no other
