@@ -24,6 +24,7 @@ func describe(c *call) error {
 	if err != nil {
 		return err
 	}
+	c.g.limits.Pace(c.ctx, c.tenant) // the response is large, and needs no login
 	c.wrote = true
 	writeJSON(c.w, 200, slices.Clip(body)) // all requests share the body
 	return nil
