@@ -49,9 +49,20 @@ func (f *timedFormat) windowLength(count int64) time.Duration {
 	return time.Duration((count+f.steps-1)/f.steps) * time.Millisecond
 }
 
-// nextTimed leases a worker window large enough for count IDs and generates them from a random step
-// of its first millisecond. It does not read the clock, because this command owns the whole window
-// regardless of the current time.
+// step returns the step of the i-th of count IDs. The IDs that do not fill a millisecond take the
+// steps from first on. Those that would pass the last step take the lowest ones, so that the IDs
+// increase and need no further millisecond.
+func (f *timedFormat) step(i, count, first int64) int {
+	step, rest := i%f.steps, count%f.steps
+	if wrapped := max(0, first+rest-f.steps); i >= count-rest && step >= wrapped {
+		step += first - wrapped
+	}
+	return int(step)
+}
+
+// nextTimed leases a worker window large enough for count IDs and generates them from the start of
+// the window. It does not read the clock, because this command owns the whole window regardless of
+// the current time.
 func (c *clientFlags) nextTimed(cmd *cobra.Command, format, pool string, named bool, count int64) error {
 	f := timedFormats[format]
 	if !named {
@@ -60,19 +71,18 @@ func (c *clientFlags) nextTimed(cmd *cobra.Command, format, pool string, named b
 	if err := checkName("pool", pool); err != nil {
 		return err
 	}
-	maxCount := f.steps * longestWindow.Milliseconds()
-	if count > maxCount {
+	if maxCount := f.steps * longestWindow.Milliseconds(); count > maxCount {
 		return usagef("invalid --count %d: format %s fits at most %d IDs in one window", count, format, maxCount)
 	}
-	first := rand.Int64N(min(f.steps, maxCount-count+1)) // spreads the IDs of many runs over remainders
+	first := rand.Int64N(f.steps) // spreads the IDs of many runs over remainders
 	return c.withClient(cmd, func(cl *client.Client) error {
-		w, err := leaseWorker(cmd.Context(), cl.Operator(), pool, &f, first+count)
+		w, err := leaseWorker(cmd.Context(), cl.Operator(), pool, &f, count)
 		if err != nil {
 			return err
 		}
 		return c.writeIDs(cmd.OutOrStdout(), func(yield func(string, error) bool) {
-			for i := first; i < first+count; i++ {
-				if !yield(f.write(w.GetTsLo()+i/f.steps, int(w.GetWorker()), int(i%f.steps))) {
+			for i := range count {
+				if !yield(f.write(w.GetTsLo()+i/f.steps, int(w.GetWorker()), f.step(i, count, first))) {
 					return
 				}
 			}
