@@ -66,11 +66,12 @@ func (s *Core) AddHold(h *Hold, index uint64, l *Lease, at lease.Instant) {
 }
 
 // bound converts h.Until to the client's clock, using a request that was sent no later than cluster
-// time now. The drift allowance shrinks with each renewal, so the expiry can be extended; bound
-// reports whether the expiry changed. A lock that has already expired is never extended.
+// time now, and reports whether the expiry changed. The drift allowance shrinks with each renewal, so
+// the expiry usually moves later. A newer request also counts if it moves the expiry earlier, because
+// a short hypervisor pause looks like a slow response. A lock that has expired is never extended.
 func (s *Core) bound(h *Hold, sent lease.Instant, now int64, at lease.Instant) bool {
 	next := lease.NewTerm(sent, at, now, h.Until, s.Drift)
-	if left, bounded := MaxHoldLeft(h.Term, at); bounded && (left == 0 || !next.Outlasts(*h.Term)) {
+	if left, bounded := MaxHoldLeft(h.Term, at); bounded && (left == 0 || sent.Mono <= h.Term.Sent.Mono && !next.Outlasts(*h.Term)) {
 		return false
 	}
 	h.Term = &next

@@ -113,6 +113,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 		11000036, // a gateway that was suspended during a request with max_hold
 		842657,   // an operator that wiped a healthy member that a stale leader listed as lost
 		1842537,  // a clock beyond the drift bound during a request with max_hold
+		602419,   // a hypervisor pause that was shorter than the drift allowance of a max-hold
 	} {
 		opt := optionsOf(t, seed, *flagPace)
 		if rep, err := Run(opt); err != nil {
