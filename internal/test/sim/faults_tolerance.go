@@ -56,9 +56,17 @@ func (w *world) lost(m *raft.Member) bool {
 	return n == nil || n.disk.mark != nil || n.openErr != nil || n.incarnation == m.Former || (!m.Incarnation.IsZero() && m.Incarnation != n.incarnation)
 }
 
-// uninitialized reports whether a member has no data yet. Such a member cannot vote until a leader
-// has replicated to it.
+// uninitialized reports whether a member cannot tell itself from a wiped one. It cannot vote until it
+// has a stored vote, or a leader has replicated the configuration that records its incarnation.
 func (w *world) uninitialized(m *raft.Member) bool {
 	n := w.byID[m.ID]
-	return n == nil || n.disk.peak == 0
+	if n == nil || n.disk.peak == 0 {
+		return true
+	}
+	for _, c := range w.oracle.configs {
+		if c.index <= n.disk.peak && memberOf(&c.conf, m.ID).Incarnation == n.incarnation {
+			return false
+		}
+	}
+	return n.disk.hard.Vote == 0
 }
