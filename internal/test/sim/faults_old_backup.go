@@ -56,29 +56,50 @@ func (w *world) mayGoBack(n *node) bool {
 	d := &n.disk
 	b := d.backup
 	return !n.gone && n.openErr == nil && d.mark == nil && d.damage == nil && b != nil && b.end.Before(d.end()) && b.hard.Promise == d.hard.Promise &&
-		w.mayLose(n) && w.isRedundant(n) && w.survives(w.confOf(n, b), n)
+		w.mayLose(n) && w.isRedundant(n) && w.cannotElect(n, b)
 }
 
-// confOf returns the active configuration of a backup. If the restored node forms a quorum of that
-// configuration, alone or with other nodes that lost data, it can lead and commit without
-// contacting a node that knows better. Seed 1241 of the long pace hit this with a backup of the
-// only voter.
-func (w *world) confOf(n *node, b *backup) *raft.Configuration {
+// cannotElect reports whether a restored node needs a node that knows better to elect a leader. It
+// does not if it forms a quorum of a past configuration: alone, with nodes that lost data, or with
+// removed members that still run.
+func (w *world) cannotElect(n *node, b *backup) bool {
+	old := w.confOf(n, b)
+	end := n.disk.end()
+	at, _ := n.disk.segment.at(end.Last)
+	for _, c := range w.oracle.history {
+		if m := memberOf(&c.conf, n.id); c.index < old.index || m.ID == 0 || m.Learner {
+			continue
+		}
+		voters, behind := c.conf.Voters(), 0
+		for _, id := range voters {
+			if o := w.byID[id]; o == n || o != nil && !(&held{log: o.disk.segment}).has(end.Last, at) {
+				behind++
+			}
+		}
+		if behind > len(voters)/2 {
+			return false
+		}
+	}
+	return w.survives(&old.conf, n)
+}
+
+// confOf returns the active configuration of a backup.
+func (w *world) confOf(n *node, b *backup) *configEntry {
 	for i := len(b.keys) - 1; i >= 0; i-- {
 		// nil if compacted but not yet swept.
 		if it := b.keys[i]; it != nil && it.entry.Kind == raft.EntryConfig {
-			return &w.oracle.configs[position{it.entry.Index, it.entry.Term}].conf
+			return w.oracle.configs[position{it.entry.Index, it.entry.Term}]
 		}
 	}
 	if b.snap != nil {
-		return &w.oracle.configAt(b.snap.meta.ConfigIndex).conf
+		return w.oracle.configAt(b.snap.meta.ConfigIndex)
 	}
-	return &raft.Configuration{Members: n.flags}
+	return &configEntry{conf: raft.Configuration{Members: n.flags}}
 }
 
 func (n *node) goBack() {
 	d, w, b := &n.disk, n.w, n.disk.backup
-	if _, ok := n.open(); !ok || !b.end.Before(d.end()) || !w.isRedundant(n) || !w.survives(w.confOf(n, b), n) {
+	if _, ok := n.open(); !ok || !b.end.Before(d.end()) || !w.isRedundant(n) || !w.cannotElect(n, b) {
 		return
 	}
 	d.ledger = nil

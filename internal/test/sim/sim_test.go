@@ -115,6 +115,7 @@ func TestSeedsThatOnceFailed(t *testing.T) {
 		1842537,  // a clock beyond the drift bound during a request with max_hold
 		602419,   // a hypervisor pause that was shorter than the drift allowance of a max-hold
 		11602134, // a leader lost while a needed voter had not received its own record
+		13710386, // an old copy that formed a quorum with a removed member
 	} {
 		opt := optionsOf(t, seed, *flagPace)
 		if rep, err := Run(opt); err != nil {
