@@ -84,6 +84,7 @@ func (s *shardStates) disrupt() {
 
 // restartCalls force-releases every shard.
 func (s *shardStates) restartCalls() {
+	s.troubledAt = s.now // the cluster knows it before the workers do
 	for _, c := range s.work.calls {
 		if c.isLive() {
 			s.cluster.forceRelease(c.lock.name, c.lock.fence)

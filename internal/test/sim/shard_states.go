@@ -210,6 +210,9 @@ func (s *shardStates) disturb(d time.Duration) { s.disturbedUntil = max(s.distur
 // awaitHealth waits until every worker has its slot, and the checks have confirmed the recovery.
 func (s *shardStates) awaitHealth(recovery time.Duration) {
 	s.troubledAt = s.now
+	for _, track := range s.work.tracks { // a shard can return to a worker on which it failed earlier
+		recovery = max(recovery, track.recovery())
+	}
 	limit := s.now + recovery + 2*shardLongestAbsence
 	for s.now-max(s.troubledAt, s.work.changedAt, s.disturbedUntil, s.unevenAt) < s.delay+2*shardSampleInterval {
 		s.require(s.now < limit, "all workers to do their work again")
