@@ -83,7 +83,7 @@ func (c *Core) sendHeartbeat(p *peer) {
 
 // onHeartbeatResp handles a heartbeat response, which acknowledges no log entries (rule 4).
 func onHeartbeatResp(c *Core, p *peer, m *Message) {
-	if m.Session != p.pr.Session {
+	if !p.inSession(m) {
 		c.Stats.Unexpected++
 		return
 	}

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"errors"
+	"reflect"
 	"testing"
 	"time"
 )
@@ -413,5 +414,39 @@ func TestReadOnFollowerOfStaleLeaderGetsNoIndex(t *testing.T) {
 	nw.advance(time.Second)
 	if len(h.reads) > 0 {
 		t.Fatalf("read completed in the minority partition: %+v", h.reads)
+	}
+}
+
+// TestRejectionOfEarlierTermConfirmsNothing covers a member that leads two terms. Both terms use
+// the same session and round numbers, and the rejection of a late request has the newer term.
+func TestRejectionOfEarlierTermConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	for _, response := range []MessageType{MsgHeartbeatResp, MsgAppendResp} {
+		y := one(t, 3, HardState{Term: 3}, 1)
+		y.lead()
+		y.ack(2, 2)
+		y.c.ReadIndex(1, y.now)
+		y.advance(time.Millisecond)
+		p := y.c.peer(2)
+		before := p.pr
+		// Members up to release 0.5.0 echo the session.
+		y.step(Message{Type: response, From: 2, Term: y.c.hard.Term, Reject: true, Session: p.pr.Session, Round: y.c.lead.rounds.last})
+		if len(y.reads) > 0 {
+			t.Errorf("a rejecting %v completed the reads %+v, want none", response, y.reads)
+		}
+		if !reflect.DeepEqual(p.pr, before) {
+			t.Errorf("a rejecting %v changed the peer's progress to %+v, want %+v", response, p.pr, before)
+		}
+	}
+}
+
+// TestRejectionOfEarlierTermHasNoSession verifies the rule that protects a leader of release 0.5.0,
+// which only compares the session.
+func TestRejectionOfEarlierTermHasNoSession(t *testing.T) {
+	t.Parallel()
+	y := one(t, 3, HardState{Term: 9}, 1)
+	y.step(Message{Type: MsgHeartbeat, From: 2, Term: 8, Session: 1, Round: 3})
+	if sent := y.drainSent(MsgHeartbeatResp); len(sent) != 1 || sent[0].Session != 0 {
+		t.Errorf("a heartbeat of an earlier term got the responses %+v, want one without a session", sent)
 	}
 }

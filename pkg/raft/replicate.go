@@ -118,7 +118,7 @@ func (c *Core) matchesLog(lo uint64, es []Entry) bool {
 
 // onAppendResp handles a follower's acknowledgement or rejection of an append.
 func onAppendResp(c *Core, p *peer, m *Message) {
-	if m.Session != p.pr.Session {
+	if !p.inSession(m) {
 		c.Stats.Unexpected++
 		return
 	}
@@ -146,6 +146,14 @@ func onAppendResp(c *Core, p *peer, m *Message) {
 	}
 }
 
+// inSession reports whether m responds to a request of the peer's current session (rule 10). A
+// rejection without an index responds to a request of an earlier term, whose session and round
+// numbers this term uses again. Members up to release 0.5.0 echo both.
+func (p *peer) inSession(m *Message) bool {
+	rejectsTerm := m.Reject && m.Index == 0
+	return m.Session == p.pr.Session && !rejectsTerm
+}
+
 // counts reports whether an acknowledgement comes from the data directory recorded in the
 // configuration. Without this check, a wiped node could acknowledge entries on behalf of its
 // previous incarnation.
@@ -157,10 +165,6 @@ func (p *peer) counts(m *Message) bool {
 // terms (rule 11).
 func (c *Core) handleRejection(p *peer, m *Message) {
 	pr := &p.pr
-	if m.Index == 0 {
-		c.Stats.BadMessages++ // index 0 always matches, so it cannot be rejected
-		return
-	}
 	if pr.State == tracker.Snapshot {
 		c.Stats.Unexpected++ // stale rejection of an append sent before the snapshot
 		return

@@ -171,17 +171,9 @@ func (c *Core) admitOlder(m *Message) bool {
 }
 
 // rejectRequest sends a rejection with this member's term. The response does not depend on durable
-// state, so it is sent immediately.
+// state, so it is sent immediately. It has no session, because the request may be from another term.
 func (c *Core) rejectRequest(m *Message, t MessageType) {
-	c.send = append(c.send, Message{
-		Type:    t,
-		From:    c.id,
-		To:      m.From,
-		Term:    c.hard.Term,
-		Reject:  true,
-		Round:   m.Round,
-		Session: m.Session,
-	})
+	c.send = append(c.send, Message{Type: t, From: c.id, To: m.From, Term: c.hard.Term, Reject: true, Round: m.Round})
 }
 
 // maxPosition is the largest accepted term or index. The limit prevents overflow.

@@ -267,8 +267,9 @@ type Message struct {
 	Hint uint64
 	// Round identifies a heartbeat round, a follower's read request or a hello. Responses echo it.
 	Round uint64
-	// Session is the leader's replication session number for the peer. Responses echo it. A member
-	// that is removed and added again within one term gets a new session.
+	// Session is the leader's replication session number for the peer. Responses echo it, unless
+	// they reject the request's term. A member that is removed and added again within one term gets
+	// a new session.
 	Session uint64
 	// Promise is the sender's sticky window in an append-resp or heartbeat-resp. The sender does
 	// not vote for another member for this duration after receiving the request.

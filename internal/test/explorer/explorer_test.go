@@ -60,12 +60,13 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-func TestSeedsOfFixedStalls(t *testing.T) {
+func TestSeedsThatOnceFailed(t *testing.T) {
 	t.Parallel()
 	for _, seed := range []uint64{
 		627, 4092, // a voter of the first leader was uninitialized after a restart
 		1564, 6930, // a removal left a quorum that needed an unrecorded voter
 		5000190337, 5000211805, // a second first configuration replaced the one that recorded a voter
+		28369034005, // the rejection of an earlier term's heartbeat confirmed a read
 	} {
 		explore(t, seed)
 	}
