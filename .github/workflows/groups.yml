@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 90
     # .ci/run installs Debian packages. The suites create namespaces, cgroups and loop devices.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init --privileged --cgroupns=host
       volumes:
         - /dev:/dev

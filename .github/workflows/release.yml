@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false # a release must not depend on what another run stored
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends python3-build python3-setuptools python3-wheel maven
@@ -54,7 +54,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - uses: actions/download-artifact@v5
@@ -119,7 +119,7 @@ jobs:
           path: dist
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           registry-url: https://registry.npmjs.org
       - run: npm publish ./dist/coordd-js-*.tgz --tag "$DIST_TAG"
         env:

@@ -1,6 +1,6 @@
 module github.com/coordd/coordd/bench/ids
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/bwmarrin/snowflake v0.3.0
@@ -20,7 +20,7 @@ require (
 	github.com/mattn/go-colorable v0.1.16 // indirect
 	github.com/mattn/go-isatty v0.0.24 // indirect
 	github.com/nats-io/nats.go v1.56.0 // indirect
-	github.com/nats-io/nkeys v0.4.18 // indirect
+	github.com/nats-io/nkeys v0.5.1 // indirect
 	github.com/nats-io/nuid v1.0.1 // indirect
 	github.com/tidwall/btree v1.8.2 // indirect
 	golang.org/x/crypto v0.62.0 // indirect

@@ -1,10 +1,10 @@
 module github.com/coordd/coordd/examples/http3
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/coordd/coordd v0.0.0
-	github.com/quic-go/quic-go v0.66.0
+	github.com/quic-go/quic-go v0.67.0
 	go.uber.org/goleak v1.3.0
 )
 

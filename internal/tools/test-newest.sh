@@ -8,14 +8,14 @@ go=${GO:-go}
 newest=(
   github.com/go-co-op/gocron/v2@v2.23.2
   github.com/go-sql-driver/mysql@v1.11.0
-  github.com/jackc/pgx/v5@v5.13.0
-  github.com/mattn/go-sqlite3@v1.14.55
+  github.com/jackc/pgx/v5@v5.14.1
+  github.com/mattn/go-sqlite3@v1.14.58
   github.com/pressly/goose/v3@v3.30.2
   github.com/redis/go-redis/v9@v9.24.1
   go.opentelemetry.io/otel@v1.48.0
   go.opentelemetry.io/otel/sdk@v1.48.0
   go.opentelemetry.io/otel/sdk/metric@v1.48.0
-  k8s.io/client-go@v0.37.4
+  k8s.io/client-go@v0.38.0
   sigs.k8s.io/controller-runtime@v0.25.3
 )
 

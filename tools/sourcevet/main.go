@@ -10,7 +10,7 @@ import (
 	"golang.org/x/tools/go/analysis/suite/vet"
 )
 
-// newer lists the analyzers that the go vet of Go 1.26 does not have.
+// newer lists the analyzers that the go vet of Go 1.27 does not have.
 var newer = []string{"scannererr", "sqlrowserr"}
 
 func main() {
