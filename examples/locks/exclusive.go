@@ -22,8 +22,7 @@ func exclusive(ctx context.Context, c *client.Client, out io.Writer) error {
 		return err
 	}
 	_, err = c.TryLock(ctx, "examples/invoices") // does not block
-	var locked *client.LockedError
-	if errors.As(err, &locked) {
+	if locked, ok := errors.AsType[*client.LockedError](err); ok {
 		fmt.Fprintln(out, "lock is held by", locked.Holder)
 	}
 	if err := l.Unlock(ctx); err != nil {

@@ -184,8 +184,7 @@ func (n *nodeProbe) fetch(ctx context.Context) (*checkReport, error) {
 // explainNoResponse describes a failed request, without the URL prefix that net/http adds to
 // errors.
 func (n *nodeProbe) explainNoResponse(err error) error {
-	var u *url.Error
-	if errors.As(err, &u) {
+	if u, ok := errors.AsType[*url.Error](err); ok {
 		err = u.Err
 	}
 	switch {

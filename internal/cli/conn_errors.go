@@ -19,8 +19,7 @@ import (
 
 // clientFailure maps an error from pkg/client to a message and an exit code.
 func (c *clientFlags) clientFailure(ctx context.Context, cl *client.Client, err error) error {
-	var known *failure
-	if errors.As(err, &known) {
+	if _, ok := errors.AsType[*failure](err); ok {
 		return err
 	}
 	mapped := c.failureOf(ctx, cl, err)
@@ -48,14 +47,13 @@ func unknownOutcome(err error) error {
 }
 
 func (c *clientFlags) failureOf(ctx context.Context, cl *client.Client, err error) error {
-	var locked *client.LockedError
 	var e *client.Error
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &e):
 		f := rejection(err, e)
-		if errors.As(err, &locked) {
+		if locked, ok := errors.AsType[*client.LockedError](err); ok {
 			f.message = lockedText(locked)
 		}
 		if missing, ok := errors.AsType[missingSequence](err); ok {

@@ -115,8 +115,7 @@ func (e *explainedError) Unwrap() error { return e.err }
 // explainFileError annotates a file error with the reason that the file is inaccessible, unless the
 // error already includes the reason.
 func explainFileError(err error) error {
-	var reported *files.Error
-	if errors.As(err, &reported) {
+	if _, ok := errors.AsType[*files.Error](err); ok {
 		return err
 	}
 	if cause := files.ExplainIn("", err); cause != nil {
@@ -150,8 +149,7 @@ var noDetails = json.RawMessage(`{"holder":"","fence":"0","queue":"0","expires_i
 // bodyOf returns the protocol's error object for err.
 func bodyOf(err error) errorBody {
 	b := errorBody{Code: "INTERNAL", Message: err.Error(), Details: noDetails}
-	var f *failure
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*failure](err); ok {
 		if f.body != nil {
 			b = *f.body
 			// Omit the code from the message, because it has its own field.

@@ -415,8 +415,7 @@ func notStarted(command string, err error) error {
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
 		code = 127
 	}
-	var f *exec.Error
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*exec.Error](err); ok {
 		err = f.Err
 	}
 	err = fmt.Errorf("failed to start %q: %w", command, err)

@@ -340,8 +340,7 @@ func (o *lockRunFlags) remapExitCode(err error) error {
 	case exitDenied:
 		code = o.deniedCode
 	}
-	var f *failure
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*failure](err); ok {
 		f.exit = code
 		return err
 	}

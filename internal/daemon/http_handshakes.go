@@ -49,8 +49,7 @@ func (h *handshakeReporter) report(remote net.Addr, err error) {
 // isDisconnect reports whether the client closed the connection or stopped sending, as health
 // checks do. TLS alerts are OpErrors too, but with other operations.
 func isDisconnect(err error) bool {
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Op == "read" || op.Op == "write"
 	}
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)

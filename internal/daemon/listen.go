@@ -84,8 +84,7 @@ func listenCause(err error) error {
 	if errors.Is(err, syscall.EADDRNOTAVAIL) && op != nil { // the name may resolve to another host
 		return fmt.Errorf("address %s is not (yet) assigned to this host: %w", op.Addr, syscall.EADDRNOTAVAIL)
 	}
-	var sys *os.SyscallError
-	if errors.As(err, &sys) {
+	if sys, ok := errors.AsType[*os.SyscallError](err); ok {
 		return sys.Err
 	}
 	return err

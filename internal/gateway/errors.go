@@ -70,8 +70,7 @@ func errorOf(err error) *coorddv1.Error {
 	if errors.Is(err, client.ErrOutcomeUnknown) && (!fromClient || clientErr.Code != coorddv1.CodeOutcomeUnknown) {
 		return coorddv1.NewError(coorddv1.CodeTimeout, err.Error())
 	}
-	var own *rejection
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[*rejection](err); ok {
 		return own.reason
 	}
 	if fromClient {

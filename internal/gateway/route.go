@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -87,9 +88,7 @@ func (r *route) params() map[string]kind {
 			all[name] = kindOf(fields.Get(i))
 		}
 	}
-	for name, k := range r.extra {
-		all[name] = k
-	}
+	maps.Copy(all, r.extra)
 	if _, ok := all[valueParam]; ok {
 		all[textParam] = kind{}
 	}

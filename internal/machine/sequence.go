@@ -363,8 +363,7 @@ func (m *Machine) reject(err error) Reply {
 		}
 	}
 	r := m.fail(code, "%s", err.Error())
-	var full *idgen.FullError
-	if errors.As(err, &full) {
+	if full, ok := errors.AsType[*idgen.FullError](err); ok {
 		r.Detail.ExpiresIn = full.Wait
 	}
 	return r

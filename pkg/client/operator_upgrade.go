@@ -124,13 +124,14 @@ func (o *Operator) sendIfServed(
 // oldLeaderError has the code with which a new leader reports an old member, so that callers need
 // not care which member leads.
 func oldLeaderError(members []*coorddv1.Member, release string) error {
-	leader := "the leader"
+	var leader strings.Builder
+	leader.WriteString("the leader")
 	for _, m := range members {
 		if m.GetLeader() {
-			leader += " " + m.GetName()
+			leader.WriteString(" " + m.GetName())
 		}
 	}
-	message := fmt.Sprintf("cannot finish the upgrade: %s runs release %s, so upgrade all members first", leader, release)
+	message := fmt.Sprintf("cannot finish the upgrade: %s runs release %s, so upgrade all members first", leader.String(), release)
 	e := coorddv1.NewError(coorddv1.CodeChangeInProgress, message)
 	return errorOf(verb.WithReason(e, verb.ReasonLeaderTooOld), "")
 }

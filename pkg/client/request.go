@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -544,11 +545,12 @@ func (cn *conn) diagnoseNoLeader(ctx context.Context, lastErr error) error {
 type chainedError struct{ parts []error }
 
 func (e *chainedError) Error() string {
-	s := e.parts[0].Error()
+	var s strings.Builder
+	s.WriteString(e.parts[0].Error())
 	for _, err := range e.parts[1:] {
-		s += ": " + err.Error()
+		s.WriteString(": " + err.Error())
 	}
-	return s
+	return s.String()
 }
 
 func (e *chainedError) Unwrap() []error { return e.parts }

@@ -147,9 +147,7 @@ func (s *supervisor) restart(ctx context.Context, c *child) {
 		attempts = 1
 	}
 	s.mu.Unlock()
-	s.wg.Add(1)
-	go func() {
-		defer s.wg.Done()
+	s.wg.Go(func() {
 		select {
 		case <-ctx.Done():
 			return
@@ -178,7 +176,7 @@ func (s *supervisor) restart(ctx context.Context, c *child) {
 			}
 		}
 		s.logf("%s is ready again (pid %d)", c.node.Name, restarted.cmd.Process.Pid)
-	}()
+	})
 }
 
 // launch starts a node's process.
@@ -211,15 +209,13 @@ func (s *supervisor) launch(n *Node, attempts int) error {
 		return fmt.Errorf("failed to start %s: %w", n.Name, err)
 	}
 	s.children[n.Name] = c
-	s.wg.Add(1)
-	go func() {
-		defer s.wg.Done()
+	s.wg.Go(func() {
 		if c.err = cmd.Wait(); c.err == nil {
 			c.err = errors.New("exit status 0")
 		}
 		close(c.exited)
 		s.ended <- c
-	}()
+	})
 	return nil
 }
 

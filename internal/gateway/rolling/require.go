@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/protocol/callopt"
 	"github.com/coordd/coordd/internal/protocol/shard"
@@ -92,7 +90,7 @@ func explainUnknownField(err error, feature string) error {
 
 // probeJobRecords requires only read permission for the job's name.
 func probeJobRecords(ctx context.Context, op *client.Operator, name string) (recording bool, err error) {
-	probe := &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: proto.Bool(false)}
+	probe := &coorddv1.LockOnceRequest{Key: verb.ProbeKey, ByTime: new(false)}
 	var reply coorddv1.LockOnceReply
 	err = op.Ask(ctx, verb.LockOnce.Name, name, probe, &reply)
 	return reply.GetRecording(), err

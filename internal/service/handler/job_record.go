@@ -3,8 +3,6 @@ package handler
 import (
 	"math"
 
-	"google.golang.org/protobuf/proto"
-
 	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/machine"
 	"github.com/coordd/coordd/internal/protocol/verb"
@@ -121,7 +119,7 @@ func attemptMessage(a *machine.JobAttempt) *coorddv1.JobAttempt {
 		Reason:   a.Reason,
 	}
 	if a.HasExitCode {
-		m.ExitCode = proto.Int32(int32(a.ExitCode))
+		m.ExitCode = new(int32(a.ExitCode))
 	}
 	return m
 }

@@ -42,7 +42,7 @@ func (m *Monitor) HandleProbeRequest(ctx context.Context, body []byte) ([]byte, 
 	case string(HealthRequest):
 		health := &coorddv1.ProbeReply{Name: m.cfg.Name, Healthy: m.NATSHealthy()}
 		if st := m.cfg.Node.Status(); !st.Ready || st.Recovering {
-			health.CatchingUp = proto.Bool(true)
+			health.CatchingUp = new(true)
 		}
 		return document.Encode(health, false)
 	case string(heardRequest):

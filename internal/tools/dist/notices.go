@@ -77,8 +77,7 @@ func addNotices(out *bytes.Buffer, name, dir string) error {
 
 func output(name string, args ...string) (string, error) {
 	out, err := exec.Command(name, args...).Output()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return "", fmt.Errorf("%s %s: %w\n%s", name, args[0], err, exit.Stderr)
 	}
 	return string(out), err

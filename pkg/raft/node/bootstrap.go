@@ -42,11 +42,12 @@ func (s *Status) FirstStart() string {
 			more = append(more, "at "+a.Address+": "+a.Refusal)
 		}
 	}
-	text := "bootstrap requires all members in node.Config.Members: " + describeMissing(names)
+	var text strings.Builder
+	text.WriteString("bootstrap requires all members in node.Config.Members: " + describeMissing(names))
 	for _, reason := range append(more, s.unknownPeers...) {
-		text += "; " + reason
+		text.WriteString("; " + reason)
 	}
-	return text
+	return text.String()
 }
 
 // describeMissing formats names as "a, b and c are missing".

@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -80,8 +81,8 @@ func loadTail(log storage.Log, first, last uint64, maxBytes int) ([]raft.Entry, 
 		hi = lo
 	}
 	tail := make([]raft.Entry, 0, count)
-	for i := len(chunks) - 1; i >= 0; i-- {
-		tail = append(tail, chunks[i]...)
+	for _, chunk := range slices.Backward(chunks) {
+		tail = append(tail, chunk...)
 	}
 	return tail, nil
 }

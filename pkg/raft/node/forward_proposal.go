@@ -91,8 +91,7 @@ func (n *Node) checkForwardSupport(ctx context.Context, leader raft.MemberID, te
 		return nil
 	}
 	_, err := n.requestLeader(ctx, leader, frameProposal, nil)
-	var remote *transport.RemoteError
-	if errors.As(err, &remote) {
+	if _, ok := errors.AsType[*transport.RemoteError](err); ok {
 		return fmt.Errorf("proposal was not executed: %w: the leader's release does not accept forwarded proposals; "+
 			"upgrade the leader or propose there (%w)", errors.ErrUnsupported, n.notLeader())
 	}

@@ -99,8 +99,7 @@ func (r *receiver) Write(p []byte) (int, error) {
 	if err == nil {
 		return len(p), nil
 	}
-	var ours *writeError
-	if errors.As(err, &ours) {
+	if ours, ok := errors.AsType[*writeError](err); ok {
 		r.err = fmt.Errorf("failed to receive snapshot: %w", ours.error)
 	} else {
 		r.err = damaged(r.path, err)

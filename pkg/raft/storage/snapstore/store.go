@@ -115,8 +115,7 @@ func (s *Store) loadFile(name string) error {
 		err = damaged(path,
 			fmt.Errorf("header has index %d, term %d, which does not match the file name", d.Meta.Index, d.Meta.Term))
 	}
-	var bad *FileError
-	if errors.As(err, &bad) {
+	if _, ok := errors.AsType[*FileError](err); ok {
 		s.damaged[i] = err
 		s.opt.Logger.Error("ignoring unusable snapshot", "err", err)
 		return nil
