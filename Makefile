@@ -371,7 +371,7 @@ lint-clients: ## flake8 and eslint on the clients, their tests, and the end-to-e
 	cd clients/js && NODE_PATH=/usr/share/nodejs eslint --format unix --ext .cjs,.mjs . && tsc
 
 # The compiler treats its warnings as errors in every build.
-lint-java: ## Checkstyle on the Java client, the starter, their tests, and the end-to-end and benchmark programs (needs a JDK and Maven)
+lint-java: ## Checkstyle on the Java client, the starter, their tests, and the end-to-end and benchmark programs (needs JDK 25 and Maven)
 	$(MVN) -q -f clients/java checkstyle:check
 
 lint-shell: ## shellcheck on the scripts for CI, benchmarks, releases and packages
@@ -428,7 +428,7 @@ test-spring: build ## the starter on Spring Boot 3; two instances of an applicat
 	$(MVN) -q -f clients/java -P boot3 -Dtest='io.github.coordd.spring.*Test' -Dsurefire.failIfNoSpecifiedTests=false test
 	$(GO) test -tags e2e -count=1 -timeout 30m -v -run '^TestJavaSpring' ./internal/test/e2e
 
-test-java-newest: ## those three targets and Java's part of test-languages on a current JDK, with virtual threads (needs Linux and micromamba)
+test-java-oldest: ## those three targets and Java's part of test-languages on JDK 17 (needs Linux and micromamba)
 	clients/versions/run.sh java $(MAKE) test-java test-java-conformance test-spring
 	clients/versions/run.sh java $(GO) test -tags e2e -count=1 -timeout 30m -parallel 3 -v -run '^TestClients(Java.*|Certificate.*|Election|Jobs)?$$' ./internal/test/e2e
 

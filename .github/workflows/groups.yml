@@ -34,6 +34,13 @@ jobs:
           fetch-depth: 0 # the suites build earlier releases
           persist-credentials: false
       - run: git config --global safe.directory '*'
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       # The runner's engine would publish the cluster's ports outside this container.
       - name: Start a Docker engine
         if: matrix.group == 'deploy'

@@ -25,6 +25,10 @@ jobs:
           go-version: "1.27"
           check-latest: true
           cache: false # a release must not depend on what another run stored
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends python3-build python3-setuptools python3-wheel maven
       - run: make release VERSION="$TAG" REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
       - uses: actions/upload-artifact@v4

@@ -2,7 +2,7 @@
 # Runs a command with pinned versions of Python, Node and the libraries that applications use with
 # the clients. The first run installs them into .tools/versions, which needs Linux and micromamba.
 # mysqlclient is compiled, which needs gcc, pkg-config and libmariadb-dev. The environment java has
-# only a current JDK.
+# only the oldest supported JDK.
 #
 # To update the pins, edit the runtimes below and the files requirements.in and package.json, run
 # `run.sh --lock oldest|newest`, and update "Tested versions" in docs/reference/clients.md.
@@ -23,7 +23,7 @@ case $environment in
 oldest) python=3.9.23 node=18.20.5 libraries=oldest ;;
 lts) python=3.15.1 node=24.16.0 libraries=newest ;;
 newest) python=3.15.1 node=26.10.0 libraries=newest ;;
-java) jdk=25.0.2 libraries=none ;;
+java) jdk=17.0.18 libraries=none ;;
 *) usage ;;
 esac
 uv=0.14.0

@@ -13,7 +13,7 @@
 
   <properties>
     <boot3.version>3.5.16</boot3.version>
-    <boot4.version>4.2.0</boot4.version>
+    <boot4.version>4.2.1</boot4.version>
     <boot.version>${boot4.version}</boot.version>
     <shedlock.version>7.12.0</shedlock.version>
     <!-- The tests see only the health API of their own Spring Boot. -->
