@@ -124,14 +124,13 @@ func (o *Operator) sendIfServed(
 // oldLeaderError has the code with which a new leader reports an old member, so that callers need
 // not care which member leads.
 func oldLeaderError(members []*coorddv1.Member, release string) error {
-	var leader strings.Builder
-	leader.WriteString("the leader")
+	leader := "the leader"
 	for _, m := range members {
 		if m.GetLeader() {
-			leader.WriteString(" " + m.GetName())
+			leader += " " + m.GetName()
 		}
 	}
-	message := fmt.Sprintf("cannot finish the upgrade: %s runs release %s, so upgrade all members first", leader.String(), release)
+	message := fmt.Sprintf("cannot finish the upgrade: %s runs release %s, so upgrade all members first", leader, release)
 	e := coorddv1.NewError(coorddv1.CodeChangeInProgress, message)
 	return errorOf(verb.WithReason(e, verb.ReasonLeaderTooOld), "")
 }

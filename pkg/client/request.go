@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -545,12 +544,11 @@ func (cn *conn) diagnoseNoLeader(ctx context.Context, lastErr error) error {
 type chainedError struct{ parts []error }
 
 func (e *chainedError) Error() string {
-	var s strings.Builder
-	s.WriteString(e.parts[0].Error())
+	s := e.parts[0].Error()
 	for _, err := range e.parts[1:] {
-		s.WriteString(": " + err.Error())
+		s += ": " + err.Error()
 	}
-	return s.String()
+	return s
 }
 
 func (e *chainedError) Unwrap() []error { return e.parts }

@@ -178,8 +178,8 @@ func (c *Core) Contacts() []Member {
 			all = append(all, m)
 		}
 	}
-	for _, v := range slices.Backward(c.configs.stack) {
-		for _, m := range v.conf.Clone().Members {
+	for i := len(c.configs.stack) - 1; i >= 0; i-- {
+		for _, m := range c.configs.stack[i].conf.Clone().Members {
 			add(m)
 		}
 	}

@@ -60,7 +60,7 @@ var scratch = sync.Pool{New: func() any { return new([aes.BlockSize]byte) }}
 func (c *Cipher) Encrypt(left, right uint64) (uint64, uint64) {
 	buf := scratch.Get().(*[aes.BlockSize]byte)
 	a, b := left&mask(c.left), right&mask(c.right)
-	for i := range byte(rounds) {
+	for i := byte(0); i < rounds; i++ {
 		width := c.left
 		if i&1 == 1 {
 			width = c.right

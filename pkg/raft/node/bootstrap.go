@@ -42,12 +42,11 @@ func (s *Status) FirstStart() string {
 			more = append(more, "at "+a.Address+": "+a.Refusal)
 		}
 	}
-	var text strings.Builder
-	text.WriteString("bootstrap requires all members in node.Config.Members: " + describeMissing(names))
+	text := "bootstrap requires all members in node.Config.Members: " + describeMissing(names)
 	for _, reason := range append(more, s.unknownPeers...) {
-		text.WriteString("; " + reason)
+		text += "; " + reason
 	}
-	return text.String()
+	return text
 }
 
 // describeMissing formats names as "a, b and c are missing".

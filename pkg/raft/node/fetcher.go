@@ -3,7 +3,6 @@ package node
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -81,8 +80,8 @@ func loadTail(log storage.Log, first, last uint64, maxBytes int) ([]raft.Entry, 
 		hi = lo
 	}
 	tail := make([]raft.Entry, 0, count)
-	for _, chunk := range slices.Backward(chunks) {
-		tail = append(tail, chunk...)
+	for i := len(chunks) - 1; i >= 0; i-- {
+		tail = append(tail, chunks[i]...)
 	}
 	return tail, nil
 }

@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/storage"
@@ -237,9 +236,9 @@ func (g *Ledger) nextFreeSlot(n uint64) uint64 {
 // cluster ID if there is no such configuration. During recovery it falls back to the current slot,
 // so that truncating a corrupt log does not erase the cluster ID.
 func (g *Ledger) clusterID(mark raft.Mark) raft.ClusterID {
-	for _, v := range slices.Backward(g.configs) {
-		if v.Index <= mark.Last {
-			return v.ClusterID
+	for i := len(g.configs) - 1; i >= 0; i-- {
+		if g.configs[i].Index <= mark.Last {
+			return g.configs[i].ClusterID
 		}
 	}
 	if !g.Record.Cluster.IsZero() {
