@@ -17,7 +17,7 @@ import (
 var ErrLibrary = errors.New("incompatible version of github.com/netresearch/go-cron")
 
 // libraryVersion is the version in go.mod.
-const libraryVersion = "v0.15.1"
+const libraryVersion = "v0.19.0"
 
 // libraryError compares results instead of versions, so that it detects a replaced module and
 // accepts a harmless upgrade.
