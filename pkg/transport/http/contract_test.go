@@ -20,7 +20,10 @@ import (
 	"github.com/coordd/coordd/pkg/transport/transporttest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// net/http closes a connection with an unread request body after 500 ms.
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
+}
 
 // TestContract runs the parts of the contract suite that do not depend on real time. The
 // integration tests run all parts on each variant.
