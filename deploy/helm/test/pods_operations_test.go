@@ -48,7 +48,7 @@ func (s *site) scrapeEndpoint(selector labels.Set, e monitoringv1.Endpoint, auth
 				continue
 			}
 			for _, p := range s.selectPods(service.Spec.Selector) {
-				drops := func(r monitoringv1.RelabelConfig) bool { return r.Action == "keep" && r.Regex != p.Name }
+				drops := func(r monitoringv1.RelabelConfig) bool { return r.Action == "keep" && value(r.Regex) != p.Name }
 				if slices.ContainsFunc(e.RelabelConfigs, drops) {
 					continue
 				}
