@@ -38,7 +38,20 @@
       <version>2.0.13</version>
       <scope>runtime</scope>
     </dependency>
-    <!-- The ZooKeeper server needs these two, in the versions of its distribution. -->
+    <!-- ZooKeeper needs these for TLS and for its server, in the versions of its distribution. -->
+    <dependency>
+      <groupId>io.netty</groupId>
+      <artifactId>netty-handler</artifactId>
+      <version>4.1.138.Final</version>
+      <scope>runtime</scope>
+    </dependency>
+    <dependency>
+      <groupId>io.netty</groupId>
+      <artifactId>netty-transport-native-epoll</artifactId>
+      <version>4.1.138.Final</version>
+      <classifier>linux-x86_64</classifier>
+      <scope>runtime</scope>
+    </dependency>
     <dependency>
       <groupId>io.dropwizard.metrics</groupId>
       <artifactId>metrics-core</artifactId>
