@@ -85,8 +85,10 @@ func (g javaGuide) expectFree(t *testing.T, name string) {
 	}
 }
 
-// awaitHolder returns the fencing token of a holder that is newer than the given token.
-func (g javaGuide) awaitHolder(t *testing.T, p *testenv.Process, name string, after uint64) (fence uint64) {
+// awaitHolder returns the fencing token of a holder that is newer than the given token, once the
+// program has printed it after the prefix. A client that has not received its grant yet would react
+// to a forced release by queuing again.
+func (g javaGuide) awaitHolder(t *testing.T, p *testenv.Process, name, prefix string, after uint64) (fence uint64) {
 	t.Helper()
 	testenv.Eventually(t, "a new holder of "+name, func() bool {
 		if !p.Running() {
@@ -97,7 +99,7 @@ func (g javaGuide) awaitHolder(t *testing.T, p *testenv.Process, name string, af
 		for _, holder := range info.Holders {
 			fence = holder.Fence
 		}
-		return fence > after
+		return fence > after && strings.Contains(p.Output(), fmt.Sprintln(prefix, fence))
 	})
 	return fence
 }
@@ -134,15 +136,9 @@ func (g javaGuide) testNightlyJob(t *testing.T) {
 
 func (g javaGuide) testLeader(t *testing.T) {
 	p := g.launch(t, "Leader.java")
-	awaitTerm := func(after uint64) uint64 {
-		fence := g.awaitHolder(t, p, "scheduler", after)
-		line := fmt.Sprintln("leading with fence", fence)
-		testenv.Eventually(t, "the line "+line, func() bool { return strings.Contains(p.Output(), line) })
-		return fence
-	}
-	first := awaitTerm(0)
+	first := g.awaitHolder(t, p, "scheduler", "leading with fence", 0)
 	g.forceRelease(t, "scheduler", first)
-	awaitTerm(first)
+	g.awaitHolder(t, p, "scheduler", "leading with fence", first)
 	testenv.Must(t, p.Signal(syscall.SIGTERM))
 	g.expectExit(t, p, 128+int(syscall.SIGTERM), "stopped\n")
 	g.expectFree(t, "scheduler")
@@ -161,7 +157,7 @@ func (g javaGuide) testFencedWrite(t *testing.T) {
 	_, err := inLedger(file, "CREATE TABLE accounts (id INTEGER, balance INTEGER, fence BIGINT);"+
 		"INSERT INTO accounts VALUES (7, 100, 0)")
 	testenv.Must(t, err)
-	g.expectExit(t, g.launch(t, "FencedWrite.java", url), 0, "withdrew N with fence N\n")
+	g.expectExit(t, g.launch(t, "FencedWrite.java", url), 0, "withdrawing N with fence N\n")
 	expectBalance("90")
 
 	db := startProcess(t, exec.Command("sqlite3", "-bail", "-cmd", ".timeout 60000", file))
@@ -173,9 +169,9 @@ func (g javaGuide) testFencedWrite(t *testing.T) {
 			t.Fatalf("sqlite3 exited with %v after %q, want success\n%s", db.wait(), statements, db.err)
 		}
 	}
-	execute("BEGIN EXCLUSIVE;")
+	execute("BEGIN IMMEDIATE;") // blocks only writes
 	stale := g.launch(t, "FencedWrite.java", url)
-	g.forceRelease(t, "accounts/7", g.awaitHolder(t, stale, "accounts/7", 0))
+	g.forceRelease(t, "accounts/7", g.awaitHolder(t, stale, "accounts/7", "withdrawing 10 with fence", 0))
 	newer, err := g.app.Lock(t.Context(), "accounts/7")
 	testenv.Must(t, err)
 	execute(fmt.Sprintf("UPDATE accounts SET balance = 500, fence = %d; COMMIT;", newer.Fence()))

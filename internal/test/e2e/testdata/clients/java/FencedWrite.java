@@ -14,12 +14,12 @@ public class FencedWrite {
         Hold hold = coordd.lock("accounts/7");
         Connection db = DriverManager.getConnection(System.getenv("JDBC_URL"));
         PreparedStatement withdraw = db.prepareStatement(WITHDRAW)) {
+      System.out.println("withdrawing 10 with fence " + hold.fence());
       withdraw.setLong(1, hold.fence());
       withdraw.setLong(2, hold.fence());
       if (withdraw.executeUpdate() == 0) {
         throw new IllegalStateException("stale fence " + hold.fence() + ": a newer holder has written");
       }
-      System.out.println("withdrew 10 with fence " + hold.fence());
     }
   }
 }
