@@ -9,12 +9,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/coordd/coordd/internal/daemon/datadir"
+	"github.com/coordd/coordd/internal/raft/fork"
 	"github.com/coordd/coordd/internal/test/testenv"
 	"github.com/coordd/coordd/pkg/raft/storage/badgerlog"
 )
@@ -78,6 +80,11 @@ func TestNodeWithAnotherHistoryStopsUntilRecovered(t *testing.T) {
 
 	survivor := start(t, member(1))
 	testenv.Eventually(t, "the survivor's failure", func() bool { return survivor.Err() != nil })
+	testenv.Eventually(t, "the leader to report the conflict", func() bool {
+		return slices.ContainsFunc(second, func(s *Server) bool {
+			return slices.Contains(s.node.Raft().Status().RefusedBy, "n1: "+fork.Rejection)
+		})
+	})
 	before := checksums(t, dirs[1])
 	_, restartErr := Start(bounded(t), member(1))
 	for operation, err := range map[string]error{"Err": survivor.Err(), "Start": restartErr} {

@@ -12,6 +12,10 @@ import (
 // up to 0.5.0 read this one as a vote for an unknown member. The value must not change.
 const Vote raft.MemberID = math.MaxUint64 - 0xf04c
 
+// Rejection is the reason that a node reports for a member that stopped because of that node's log.
+const Rejection = "that member stopped, because its log conflicts with this member's, so the cluster has two histories; " +
+	"keep both data directories, and see docs/reference/failures.md#two-histories"
+
 // Check returns an error if a stored term and vote flag the log.
 func Check(term uint64, vote raft.MemberID) error {
 	if term == 0 || vote != Vote {

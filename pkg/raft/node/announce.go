@@ -289,7 +289,7 @@ func (h handler) Announced(ctx context.Context, from transport.Identity, body []
 // Refused implements transport.MessageHandler.
 func (h handler) Refused(by raft.MemberID, r *transport.Refusal) {
 	defer h.n.haltOnPanic()
-	if h.n.rejections.recordOutbound(by, r, h.n.clock.now()) {
+	if h.n.rejections.recordOutbound(by, outboundRejection{Refusal: r, at: h.n.clock.now()}) {
 		h.n.cfg.Logger.Error("peer rejected this node", "peer", by, "kind", string(r.Kind),
 			"reason", remedy.ForLibrary(r.Text))
 	}

@@ -159,7 +159,7 @@ func TestBootstrapNamesRejectedMember(t *testing.T) {
 	// The same, reported by the peer that this node dials.
 	h = rejectionLog{}
 	began := transport.Admit(transport.Identity{Member: 3, Cluster: raft.ClusterID{1}, ClusterHash: [16]byte{1}}, transport.Identity{Member: 1, ClusterHash: [16]byte{2}}, 3, nil)
-	h.recordOutbound(3, began, time.Second)
+	h.recordOutbound(3, outboundRejection{Refusal: began, at: time.Second})
 	if members, _ := h.explain(awaited, 2*time.Second); members != nil {
 		t.Errorf("still awaiting %+v after %v", members, began)
 	}

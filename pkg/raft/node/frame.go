@@ -19,6 +19,7 @@ const (
 	frameMemberOp                  // operation forwarded to the leader
 	frameProbe                     // liveness probe
 	frameProposal                  // proposal forwarded to the leader
+	frameConflict                  // the sender stops, because its log conflicts with the receiver's
 )
 
 // framed returns body prefixed with kind.

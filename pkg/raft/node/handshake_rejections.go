@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -14,7 +15,8 @@ import (
 // often than this.
 const rejectionTTL = 10 * time.Second
 
-// rejectionLog records rejected handshakes in both directions.
+// rejectionLog records rejected handshakes in both directions, and members that rejected this
+// node's history.
 type rejectionLog struct {
 	mu       sync.Mutex
 	outbound map[raft.MemberID]outboundRejection // keyed by the member that was dialed
@@ -24,6 +26,9 @@ type rejectionLog struct {
 type outboundRejection struct {
 	*transport.Refusal
 	at time.Duration
+	// stopped is the member's data directory if that member has stopped, and cannot repeat the
+	// rejection.
+	stopped *raft.Incarnation
 }
 
 type inboundRejection struct {
@@ -33,15 +38,24 @@ type inboundRejection struct {
 
 // recordOutbound records the rejection of an outbound handshake and reports whether it is new. The
 // same rejection recurs on every attempt.
-func (h *rejectionLog) recordOutbound(by raft.MemberID, r *transport.Refusal, now time.Duration) (changed bool) {
+func (h *rejectionLog) recordOutbound(by raft.MemberID, r outboundRejection) (changed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.outbound == nil {
 		h.outbound = make(map[raft.MemberID]outboundRejection)
 	}
 	last, known := h.outbound[by]
-	h.outbound[by] = outboundRejection{r, now}
+	h.outbound[by] = r
 	return !known || last.Text != r.Text
+}
+
+// expire forgets an old rejection by a member that has connected since.
+func (h *rejectionLog) expire(by raft.MemberID, now time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if r := h.outbound[by]; r.stopped != nil && now-r.at >= rejectionTTL {
+		delete(h.outbound, by)
+	}
 }
 
 // recordInbound records that this node rejected an inbound handshake.
@@ -52,7 +66,7 @@ func (h *rejectionLog) recordInbound(caller transport.Identity, r *transport.Ref
 		return c.Address == caller.Address || now-c.at >= rejectionTTL
 	})
 	if len(h.inbound) < maxInboundRejections {
-		h.inbound = append(h.inbound, inboundRejection{caller, outboundRejection{r, now}})
+		h.inbound = append(h.inbound, inboundRejection{caller, outboundRejection{Refusal: r, at: now}})
 	}
 }
 
@@ -74,25 +88,26 @@ func label(id transport.Identity) string {
 	return id.Name
 }
 
-// rejectedBy returns the recent rejections of this node as sorted "member: reason" strings. It uses
+// rejectedBy returns the current rejections of this node as sorted "member: reason" strings. It uses
 // the member's name if one of the configurations has it, and the ID otherwise.
 func (h *rejectionLog) rejectedBy(now time.Duration, configurations ...*raft.Configuration) (out []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for id, call := range h.outbound {
-		if now-call.at >= rejectionTTL {
-			continue
-		}
 		name := id.String()
+		current := call.stopped == nil && now-call.at < rejectionTTL
 		for _, c := range configurations {
 			if c == nil {
 				continue
 			}
-			if m, ok := c.Member(id); ok && m.Name != "" {
-				name = m.Name
+			if m, ok := c.Member(id); ok {
+				name = cmp.Or(m.Name, name)
+				current = current || call.stopped != nil && *call.stopped == m.Incarnation
 			}
 		}
-		out = append(out, name+": "+remedy.ForLibrary(call.Text))
+		if current {
+			out = append(out, name+": "+remedy.ForLibrary(call.Text))
+		}
 	}
 	slices.Sort(out)
 	return out

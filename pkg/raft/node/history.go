@@ -2,12 +2,14 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"time"
 
 	"github.com/coordd/coordd/internal/raft/fork"
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/raft/pipeline"
+	"github.com/coordd/coordd/pkg/transport"
 )
 
 // haltOnConflict stops a node whose log conflicts with the leader's (rule 28). The flag in the hard
@@ -17,6 +19,7 @@ func (l *loop) haltOnConflict(leader raft.MemberID) {
 		return
 	}
 	l.coreFailed = true
+	l.conflictLeader = leader
 	queued := l.soft                                  // the log after the appender's last batch
 	if start := &l.n.startupState; queued.Term == 0 { // no turn has ended yet
 		queued = raft.SoftState{Term: start.HardState.Term, Commit: start.HardState.Commit, Last: start.Last}
@@ -31,6 +34,30 @@ func (l *loop) haltOnConflict(leader raft.MemberID) {
 	l.n.append.queue.push(pipeline.Item{Batch: batch})
 	l.n.halt(fork.Error(fmt.Sprintf("the log of leader %s conflicts with this member's, which is committed up to index %d",
 		l.memberLabel(leader), queued.Commit)))
+}
+
+// reportConflict notifies the leader after haltOnConflict. That leader may remain as the only running
+// member, and would otherwise report the others as unreachable.
+func (l *loop) reportConflict() {
+	if l.conflictLeader == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	if _, err := l.n.request(ctx, l.conflictLeader, frameConflict, nil); err != nil {
+		l.n.cfg.Logger.Warn("failed to report the conflict to the leader", "error", err)
+	}
+}
+
+// handleConflict records the report of reportConflict.
+func (n *Node) handleConflict(from raft.MemberID) {
+	m, listed := n.view.Load().config.Member(from)
+	if !listed {
+		return
+	}
+	reason := &transport.Refusal{Text: fork.Rejection}
+	n.rejections.recordOutbound(from, outboundRejection{Refusal: reason, at: n.clock.now(), stopped: &m.Incarnation})
+	n.cfg.Logger.Error("peer rejected this node", "peer", cmp.Or(m.Name, from.String()), "reason", reason.Text)
 }
 
 // warnOfLongerHistory logs, once per term, a follower that has committed more entries than this

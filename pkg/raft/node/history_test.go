@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -110,6 +111,69 @@ func TestNodeWithAnotherHistoryStopsAndKeepsItsData(t *testing.T) {
 			})
 		})
 	}
+}
+
+func (c *cluster) expectRejections(m *member, by ...*member) {
+	c.t.Helper()
+	var want []string
+	for _, stopped := range by {
+		want = append(want, stopped.cfg.Name+": "+fork.Rejection)
+	}
+	slices.Sort(want)
+	if got := m.Status().RefusedBy; !slices.Equal(got, want) {
+		c.t.Fatalf("Status of %s returned the rejections %q, want %q", m.cfg.Name, got, want)
+	}
+}
+
+func TestLeaderReportsConflictUntilItIsResolved(t *testing.T) {
+	t.Parallel()
+	for name, resolve := range map[string]func(c *cluster, leader, survivor *member){
+		"replacement": func(c *cluster, leader, survivor *member) { c.replace(leader, survivor.id) },
+		"removal": func(c *cluster, leader, survivor *member) {
+			must(c.t, leader.RemoveMember(c.ctx(), survivor.id))
+		},
+		"directory without the conflict": func(c *cluster, leader, survivor *member) {
+			handler{leader.Node}.Seen(handler{survivor.Node}.Identity(), transport.Witnessed{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			virtual(t, func(t *testing.T) {
+				c, survivor := forkedCluster(t)
+				leader := c.leader()
+				c.recorded(leader)
+				survivor = c.restart(survivor)
+				c.expectConflict(survivor)
+				time.Sleep(2 * rejectionTTL) // virtual
+				c.expectRejections(leader, survivor)
+				resolve(c, leader, survivor)
+				c.propose(leader, "refreshes the status")
+				synctest.Wait()
+				c.expectRejections(leader)
+			})
+		})
+	}
+}
+
+func TestLastRunningMemberReportsConflicts(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		c, survivor := forkedCluster(t)
+		c.restartRunning()
+		c.propose(c.leader(), "only in the second history")
+		c.caughtUp()
+		c.stop()
+		other := c.nodes[3]
+		// A later term makes the survivor's log the most recent one.
+		log := survivor.log.(*storage.Memory).Reopen()
+		state := log.State()
+		hard := raft.HardState{Term: other.Status().Term + 1, Commit: state.HardState.Commit}
+		entry := raft.Entry{Index: state.Last + 1, Term: hard.Term, Kind: raft.EntryNoOp, Time: int64(time.Hour)}
+		must(t, log.Append(storage.Batch{HardState: hard, TruncateAfter: state.Last, Entries: []raft.Entry{entry}}))
+		survivor = c.startOn(survivor.id, log.Reopen())
+		stopped := c.restart(other)
+		c.expectConflict(stopped)
+		time.Sleep(2 * rejectionTTL) // virtual
+		c.expectRejections(survivor, stopped)
+	})
 }
 
 func TestConflictInFirstTurnIsRecorded(t *testing.T) {

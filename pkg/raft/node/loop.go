@@ -19,8 +19,9 @@ type loop struct {
 	core *raft.Core
 	in   inputs // inputs of the current turn
 
-	coreFailed   bool   // see withCore
-	conflictTerm uint64 // see warnOfLongerHistory
+	coreFailed     bool          // see withCore
+	conflictTerm   uint64        // see warnOfLongerHistory
+	conflictLeader raft.MemberID // see reportConflict
 
 	pending  pipeline.Proposals[func(Result, error)] // proposals that the core has appended
 	groups   map[uint64]*readGroup                   // reads waiting for a read index

@@ -144,6 +144,9 @@ func (h handler) Requested(ctx context.Context, from raft.MemberID, body []byte)
 		return h.n.handleOp(ctx, from, body)
 	case frameProposal:
 		return h.n.handleProposal(ctx, from, body)
+	case frameConflict:
+		h.n.handleConflict(from)
+		return nil, nil
 	case frameProbe:
 		return nil, nil
 	default:

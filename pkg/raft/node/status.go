@@ -53,7 +53,8 @@ type Status struct {
 	// addresses.
 	JoinPending bool
 	// RefusedBy lists the members that rejected this node's connections in the last 10 s, each as
-	// "name: reason".
+	// "name: reason". A member that stopped because its log conflicts with this node's is listed
+	// until it is replaced or removed.
 	RefusedBy []string
 	// Awaited lists the static members that bootstrap is waiting for. FirstStart formats the list
 	// as text.

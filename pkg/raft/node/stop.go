@@ -41,6 +41,7 @@ func (n *Node) run(l *loop) {
 		n.snaps.queue.close()
 	}
 	behind.Wait()
+	n.protect(l.reportConflict)
 	if n.cfg.OnStop != nil {
 		n.protect(func() { n.cfg.OnStop(n) })
 	}

@@ -37,6 +37,7 @@ func (h handler) Witness(id raft.MemberID) transport.Witnessed { return h.n.witn
 func (h handler) Seen(peer transport.Identity, ours transport.Witnessed) {
 	defer h.n.haltOnPanic()
 	h.n.recordCaller(&peer)
+	h.n.rejections.expire(peer.Member, h.n.clock.now())
 	if !h.n.view.Load().trustsMarks(&peer) {
 		// The peer reports its mark again, and it is accepted once the peer is listed or no leader
 		// is known.
