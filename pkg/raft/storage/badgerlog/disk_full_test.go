@@ -129,9 +129,13 @@ func TestBallastAllowsReplayOnFullDisk(t *testing.T) {
 	storagetest.Write(t, l, storage.Batch{HardState: hs(1, 1, 0), Entries: es})
 	opt.Dir = crash.Image(t, opt.Dir) // simulate a crash
 	opt.BallastBytes = 0
+	var checks atomic.Int64
 	opt.freeBytes = func(dir string) (int64, error) {
 		if have, err := exists(filepath.Join(dir, ballastName)); have || err != nil {
 			return 0, err
+		}
+		if checks.Add(1) <= 3 { // XFS frees the blocks in the background
+			return 0, nil
 		}
 		return 8<<20 - 8192, nil // Open itself uses a few blocks
 	}

@@ -13,7 +13,10 @@ import (
 	"github.com/coordd/coordd/pkg/raft/storage/internal/disk"
 )
 
-const ballastName = "ballast"
+const (
+	ballastName        = "ballast"
+	ballastFreeTimeout = 5 * time.Second
+)
 
 // space monitors free disk space. Badger writes through memory-mapped files, so a full disk causes
 // SIGBUS, including on every restart. Batches are therefore rejected early enough to leave a
@@ -94,17 +97,34 @@ func (s *space) prepare(openBytes int64, warn func(msg string, args ...any)) err
 	if free < max(s.reserve, openBytes) && have {
 		warn("disk almost full; deleting ballast file; writes are rejected until disk space is freed",
 			"dir", s.dir, "free", free, "reserve", s.reserve)
-		if err := os.Remove(path); err != nil {
-			return fmt.Errorf("failed to delete ballast file: %w", err)
-		}
-		if free, err = s.freeBytes(s.dir); err != nil {
-			return fmt.Errorf("failed to get free disk space: %w", err)
+		if free, err = s.deleteBallast(path, free); err != nil {
+			return err
 		}
 	}
 	if free < openBytes {
 		return s.fullError(free, openBytes, " to open the log; free disk space and restart")
 	}
 	return nil
+}
+
+// deleteBallast returns the free space once it includes the ballast's, or after ballastFreeTimeout.
+// XFS, Btrfs and ZFS free the blocks of a deleted file in the background.
+func (s *space) deleteBallast(path string, before int64) (free int64, err error) {
+	info, err := os.Stat(path)
+	if err == nil {
+		err = os.Remove(path)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("failed to delete ballast file: %w", err)
+	}
+	for deadline := clock() + ballastFreeTimeout; ; time.Sleep(10 * time.Millisecond) {
+		if free, err = s.freeBytes(s.dir); err != nil {
+			return 0, fmt.Errorf("failed to get free disk space: %w", err)
+		}
+		if free-before >= info.Size()/2 || clock() >= deadline {
+			return free, nil
+		}
+	}
 }
 
 // keepBallast creates the ballast file if the file is missing or too small. It reports whether it
