@@ -11,6 +11,8 @@ const (
 	smallPayload = 4 << 10
 	// metadataKeyBytes is the memory of a key in the maps of the gateway and of the state machine.
 	metadataKeyBytes = 200
+	// tlsBufferBytes is the most that a payload adds to the TLS buffer of its connection, which never shrinks.
+	tlsBufferBytes = 16 << 10
 	// quotesPerKey counts the quotation marks of a key and its value in JSON.
 	quotesPerKey = 4
 )
@@ -28,6 +30,7 @@ func (c *call) reservePayload() error {
 	if amount <= 0 {
 		return nil
 	}
+	amount += min(amount, tlsBufferBytes)
 	var ok bool
 	if c.payload, ok = c.g.limits.Payloads.Acquire(c.ctx, c.tenant, amount, 0); !ok {
 		c.params = nil // the rejection is delayed

@@ -42,6 +42,10 @@ func TestTenantsShareTheMemoryForPayloads(t *testing.T) {
 				if got, want := c.turn.Held(), c.payload.Held(); got != want {
 					t.Errorf("the request has a turn to decode: %t, want %t", got, want)
 				}
+				// The decoded copies and the connection's TLS buffer take about five times the body.
+				if used, least := g.limits.Payloads.Total()-full, 4*len(tc.body); c.payload.Held() && used < least {
+					t.Errorf("reservePayload reserved %d bytes, want at least %d", used, least)
+				}
 				c.releaseLeases()
 				if used := g.limits.Payloads.Total(); used != full {
 					t.Errorf("the pool has %d bytes in use after the request, want %d", used, full)
