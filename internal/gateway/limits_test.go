@@ -5,6 +5,11 @@ import (
 	"context"
 	"errors"
 	"net/http/httptest"
+	"runtime"
+	"runtime/metrics"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,5 +87,33 @@ func TestLargeResponseIsAdmittedBeforeItIsDecoded(t *testing.T) {
 	full.Resize(maxBodyBytes)
 	if err := read(c); !errors.Is(err, errLargeBodies) {
 		t.Errorf("read returned %v, want %v", err, errLargeBodies)
+	}
+}
+
+// runQueueMeter records the most runnable goroutines at the end of a request.
+type runQueueMeter struct{ longest atomic.Uint64 }
+
+func (m *runQueueMeter) HTTPDone(string, string, time.Duration, bool) {
+	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
+	metrics.Read(runnable)
+	m.longest.Store(max(m.longest.Load(), runnable[0].Value.Uint64()))
+}
+
+// The test is not parallel, because it sets GOMAXPROCS.
+func TestOperationsStartGradually(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var meter runQueueMeter
+	g := New(Config{Observer: &meter})
+	defer g.Close()
+	list := strings.Join(slices.Repeat([]string{`{"method":"GET","path":"/locks/x"}`}, maxOperations), ",")
+	r := httptest.NewRequest(post, Base+"/operations", strings.NewReader(`{"operations":[`+list+`]}`))
+	r.Header.Set("Authorization", "Unknown") // each operation fails without blocking
+	w := httptest.NewRecorder()
+	c := &call{g: g, w: w, r: r, ctx: t.Context(), tenant: "flood"}
+	if err := runOperations(c); err != nil || strings.Count(w.Body.String(), `"status":401`) != maxOperations {
+		t.Fatalf("runOperations returned %v and %.200q, want %d rejections", err, w.Body, maxOperations)
+	}
+	if got, want := meter.longest.Load(), uint64(maxOperations/4); got > want {
+		t.Errorf("runOperations left %d goroutines runnable, want at most %d", got, want)
 	}
 }

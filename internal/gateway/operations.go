@@ -81,6 +81,9 @@ func runOperations(c *call) error {
 	}
 	s := &sharedResponse{outer: c, wake: make(chan struct{}, 1), running: len(requests)}
 	for i, request := range requests {
+		if i > 0 && i%admit.FewRequests == 0 {
+			runtime.Gosched() // a thousand runnable operations would precede another tenant's request
+		}
 		op := &operation{sharedResponse: s, index: i, header: http.Header{}}
 		if inner, err := op.admit(request); err != nil {
 			writeError(op, err)
