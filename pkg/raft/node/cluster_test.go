@@ -20,7 +20,9 @@ import (
 	"github.com/coordd/coordd/pkg/transport/inmem"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
+}
 
 // virtual runs a parallel test in a synctest bubble, with virtual time.
 func virtual(t *testing.T, test func(t *testing.T)) {

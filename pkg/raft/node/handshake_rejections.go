@@ -49,6 +49,17 @@ func (h *rejectionLog) recordOutbound(by raft.MemberID, r outboundRejection) (ch
 	return !known || last.Text != r.Text
 }
 
+// Accepted forgets a member's rejection once that member has accepted a handshake. A member that is
+// stopping can still accept one, so its rejection stays.
+func (h handler) Accepted(by raft.MemberID) {
+	log := &h.n.rejections
+	log.mu.Lock()
+	defer log.mu.Unlock()
+	if log.outbound[by].stopped == nil {
+		delete(log.outbound, by)
+	}
+}
+
 // expire forgets an old rejection by a member that has connected since.
 func (h *rejectionLog) expire(by raft.MemberID, now time.Duration) {
 	h.mu.Lock()

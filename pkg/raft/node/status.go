@@ -52,9 +52,9 @@ type Status struct {
 	// JoinPending is true if Joining describes a join request, and not an update or a lack of join
 	// addresses.
 	JoinPending bool
-	// RefusedBy lists the members that rejected this node's connections in the last 10 s, each as
-	// "name: reason". A member that stopped because its log conflicts with this node's is listed
-	// until it is replaced or removed.
+	// RefusedBy lists the members that rejected this node's connections in the last 10 s and have
+	// accepted none since, each as "name: reason". A member that stopped because its log conflicts
+	// with this node's is listed until it is replaced or removed.
 	RefusedBy []string
 	// Awaited lists the static members that bootstrap is waiting for. FirstStart formats the list
 	// as text.

@@ -276,6 +276,7 @@ func (r *route) handshake(target *Transport, epoch uint64) session {
 	}
 	theirMark, ourMark := r.t.handler.Witness(theirs.Member), theirHandler.Witness(ours.Member)
 	theirHandler.Seen(ours, theirMark.Of(theirs.Incarnation))
+	exchange.ReportAccepted(r.t.handler, r.peer.ID)
 	r.t.handler.Seen(theirs, ourMark.Of(ours.Incarnation))
 	r.recordAttempt(theirs.Incarnation, "")
 	return session{target: target, epoch: epoch, ours: ours}

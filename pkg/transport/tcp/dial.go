@@ -113,6 +113,7 @@ func (l *link) checkHelloReply(
 		if tlsOf(conn) != nil {
 			l.route.authenticated.Store(true)
 		}
+		exchange.ReportAccepted(t.handler, peer.ID)
 		t.handler.Seen(accept.Self, accept.Witnessed.Of(ours.Incarnation))
 		conn.SetDeadline(time.Time{})
 		s := &session{link: l, conn: conn, peer: accept.Self, version: accept.Version, out: newWriter(conn, &t.cfg),

@@ -6,6 +6,7 @@ import (
 
 	"github.com/coordd/coordd/pkg/raft"
 	"github.com/coordd/coordd/pkg/transport"
+	"github.com/coordd/coordd/pkg/transport/internal/exchange"
 	"github.com/coordd/coordd/pkg/transport/udp/flow"
 )
 
@@ -69,6 +70,9 @@ func (h largeAckHandler) SetConnected(peer raft.MemberID, connected bool) {
 		inner.SetConnected(peer, connected)
 	}
 }
+
+// Accepted forwards the report of an accepted handshake.
+func (h largeAckHandler) Accepted(by raft.MemberID) { exchange.ReportAccepted(h.Handler, by) }
 
 // Receive implements transport.Handler.
 func (h largeAckHandler) Receive(m raft.Message) {
