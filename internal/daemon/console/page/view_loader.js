@@ -150,7 +150,7 @@ async function problem(err) {
   if (lacks.length > 0) return { title: 'This node is not ready', more: [el('ul', null, ...lacks.map(l => el('li', null, l))), el('p', null, 'Retrying automatically. To see all nodes, run:'), run('coordd status')] }
   switch (err.code === 'DENIED' ? err.status : err.code) {
     case 401:
-      return { title: 'Authentication required', more: [el('p', null, 'Log in above. On the command line:'), run(`curl -u NAME:PASSWORD ${new URL(address('/locks'), location.href)}`)] }
+      return { title: 'Authentication required', more: [el('p', null, 'Log in above. On the command line:'), run(`curl ${location.protocol === 'https:' ? '--cacert ca.crt ' : ''}-u NAME:PASSWORD ${new URL(address('/locks'), location.href)}`)] }
     case 403:
       return { title: 'Permission denied', more: [el('p', null, `${err.message}.`), el('p', null, 'The ', el('code', null, '--nats-users'), ' file sets each user’s permissions.')] }
     case 'NOT_LEADER':
