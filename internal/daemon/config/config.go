@@ -166,6 +166,10 @@ func (c *Config) Complete() error {
 	return nil
 }
 
+// unlistedPeerBacklog is the default PeerBacklog of a node that joins or starts alone, and so cannot
+// know the number of members.
+const unlistedPeerBacklog = 16
+
 func (c *Config) completeTiming() error {
 	orDefault(&c.ElectionTimeoutMin, 150*time.Millisecond)
 	orDefault(&c.ElectionTimeoutMax, 2*c.ElectionTimeoutMin)
@@ -174,7 +178,10 @@ func (c *Config) completeTiming() error {
 	orDefault(&c.ConnectTimeout, c.ElectionTimeoutMin/2)
 	requestGiven := c.RequestTimeout != 0
 	orDefault(&c.RequestTimeout, max(c.ElectionTimeoutMin/2, c.ConnectTimeout))
-	orDefault(&c.PeerBacklog, max(len(c.Peers), 1))
+	if len(c.Peers) > 1 {
+		orDefault(&c.PeerBacklog, len(c.Peers))
+	}
+	orDefault(&c.PeerBacklog, unlistedPeerBacklog)
 	if c.GracefulStopTimeout == 0 {
 		c.GracefulStopTimeout = c.ElectionTimeoutMin
 		c.natsStopTimeout = max(c.ElectionTimeoutMin, 500*time.Millisecond)

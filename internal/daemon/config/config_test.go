@@ -27,6 +27,21 @@ func threePeers(t *testing.T) []Peer {
 	return ps
 }
 
+// A node that joins, or that starts alone, later has peers that its settings do not list.
+func TestPeerBacklogHasRoomForUnlistedMembers(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*Config){
+		"joins":        func(c *Config) { c.Join, c.PeerListen = []string{"127.0.0.1:7002"}, "127.0.0.1:7001" },
+		"alone":        func(*Config) {},
+		"lists itself": func(c *Config) { c.Peers = threePeers(t)[:1] },
+	} {
+		c := valid(change)
+		if err := c.Complete(); err != nil || c.PeerBacklog != unlistedPeerBacklog {
+			t.Errorf("%s: Complete returned %v and the backlog %d, want %d", name, err, c.PeerBacklog, unlistedPeerBacklog)
+		}
+	}
+}
+
 func TestConfigDefaultsFollowGivenSettings(t *testing.T) {
 	t.Parallel()
 	c := valid(func(c *Config) { c.Peers = threePeers(t); c.ElectionTimeoutMin = 400 * time.Millisecond })

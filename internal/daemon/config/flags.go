@@ -93,7 +93,8 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 	f.Var((*flagvalue.OffDuration)(&cfg.TCPLinger), "tcp-linger",
 		"how long to wait for unsent data when closing a peer connection")
 	flagvalue.SizeVar(f, &cfg.TCPBlockSize, "tcp-block-size", "maximum bytes per write to a peer connection")
-	f.IntVar(&cfg.PeerBacklog, "peer-backlog", 0, "maximum concurrent peer handshakes (default the number of members)")
+	f.IntVar(&cfg.PeerBacklog, "peer-backlog", 0,
+		"maximum concurrent peer handshakes (default the number of members, or 16 if --peers lists no other member)")
 	f.IntVar(&cfg.PeerIPTTL, "peer-ip-ttl", 64, "IP time-to-live of packets sent to peers")
 	f.DurationVar(&cfg.GracefulStopTimeout, "graceful-stop-timeout", 0,
 		"how long each step of a shutdown waits for open connections: HTTP, NATS and peers; if unset, "+

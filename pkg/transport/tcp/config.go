@@ -54,7 +54,7 @@ type Config struct {
 	// BlockSize is the maximum number of bytes per write call. The default is 65,535.
 	BlockSize int
 	// Backlog is the number of peers that can handshake concurrently. Each peer is budgeted four
-	// connections, and one remote address may use half of the total. The default is 16.
+	// connections. One remote address may use half of the total, and at least four. The default is 16.
 	Backlog int
 	// IPTTL is the IP time to live (IPv6 hop limit). Zero uses the system default.
 	IPTTL int

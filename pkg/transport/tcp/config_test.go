@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coordd/coordd/pkg/transport"
 )
 
 // TestConfig checks the error messages for invalid configurations.
@@ -93,6 +95,26 @@ func TestHandshakesPendingAreBounded(t *testing.T) {
 	expect("closed", 0, 1, 3, 4, 5, 6, 7)
 	if evicted != 2 || len(p.byHost) != 0 {
 		t.Errorf("%d were evicted; hosts left: %v", evicted, p.byHost)
+	}
+}
+
+// A peer opens one connection for each class at once, and may announce itself at the same time.
+func TestSmallestBacklogAdmitsAllHandshakesOfOnePeer(t *testing.T) {
+	t.Parallel()
+	tr, err := New(Config{Listen: ":0", Backlog: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := &named{from: "192.0.2.1:1"}
+	tr.pending.add(first)
+	for range transport.NumClasses {
+		tr.pending.add(&named{from: first.from})
+	}
+	if first.closed {
+		t.Error("the transport closed the first handshake of the only peer, want all of its handshakes pending")
+	}
+	if err := tr.Close(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -53,9 +53,10 @@ func (t *Transport) clientHandshake(ctx context.Context, conn net.Conn, address 
 	err := secured.HandshakeContext(ctx)
 	var noTLS tls.RecordHeaderError
 	switch {
-	case errors.As(err, &noTLS), isPeerClosed(err):
-		return nil, fmt.Errorf("TLS handshake with %s: %w: %w: %s",
-			address, errPlaintext, closedBy(err), remedy.ForLibrary(tlsAdvice))
+	case errors.As(err, &noTLS):
+		return nil, fmt.Errorf("TLS handshake with %s: %w: %w: %s", address, errPlaintext, err, remedy.ForLibrary(tlsAdvice))
+	case isPeerClosed(err):
+		return nil, fmt.Errorf("TLS handshake with %s: %w: %w, or is stopping or busy", address, closedBy(err), errPlaintext)
 	case err != nil:
 		return nil, tlsRejection(err, address)
 	}

@@ -153,6 +153,20 @@ func TestTLSIsNotDowngradedByReset(t *testing.T) {
 	}
 }
 
+// A peer that stops or is busy also closes a handshake, so the error must not advise plaintext.
+func TestClosedTLSHandshakeHasNoAdviceOnPlaintext(t *testing.T) {
+	t.Parallel()
+	one := tcp.StartMember(t, 1, tcp.Config{Credentials: credentialstest.New(t, "prod").Member(t, "n1"),
+		Dial: func(context.Context, string, string) (net.Conn, error) {
+			here, there := net.Pipe()
+			return here, there.Close()
+		}})
+	_, err := one.Transport.Announce(t.Context(), "192.0.2.1:7000", nil)
+	if err == nil || !strings.Contains(err.Error(), "stopping or busy") || strings.Contains(err.Error(), "plaintext") {
+		t.Errorf("Announce returned %v, want an error that names a stopping peer and does not advise plaintext", err)
+	}
+}
+
 // TestTLSMigration covers the stages of a rolling migration of two members to TLS and back.
 func TestTLSMigration(t *testing.T) {
 	t.Parallel()

@@ -67,7 +67,7 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{cfg: cfg, started: time.Now(), process: rand.Uint64() | 1, inbound: map[inboundKey]*inbound{},
 		client: exchange.NewClient(cfg.ResendInterval), logDedup: newLogDedup(), unreachable: exchange.NewUnreachablePeers()}
-	t.pending = newPendingHandshakes(4*cfg.Backlog, 2*cfg.Backlog, func() {
+	t.pending = newPendingHandshakes(4*cfg.Backlog, max(2*cfg.Backlog, 4), func() {
 		cfg.Observer.PeerRejected(transport.RejectTimeout)
 	})
 	t.closedCtx, t.finishClose = context.WithCancel(context.Background())
