@@ -251,6 +251,9 @@ func (c *floodCaller) classify(what string, measured bool, response floodRespons
 		case code == coorddv1.CodeSessionExpired && what == verb.SessionClose.Name: // closed by an earlier attempt
 		// Over HTTP, each extension has a new session and gets a new range, up to an hour ahead.
 		case code == coorddv1.CodePoolFull && measured && c.run.entry.verb == verb.WorkerExtend:
+		// The gateway resends a slow open. A copy that arrives after the close leaves an empty session.
+		case code == coorddv1.CodeQuota && what == "POST /sessions" && !c.run.solo:
+			return coorddv1.CodeBusy
 		case c.uncertain:
 			runtime.Goexit()
 		default:
