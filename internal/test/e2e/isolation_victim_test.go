@@ -4,9 +4,11 @@ package e2e
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
 	"sync"
@@ -48,6 +50,7 @@ type victimReport struct {
 	RawAcquire             time.Duration // with them
 	HTTPRenewal            time.Duration
 	GoLeaseLeft            time.Duration // the Go client does not expose its renewals
+	GoLog                  string        // shows whether the Go client has left its server
 	Failures               []string
 }
 
@@ -135,6 +138,12 @@ func (v *victim) fail(format string, args ...any) {
 	v.update(func(r *victimReport) { r.Failures = append(r.Failures, fmt.Sprintf(format, args...)) })
 }
 
+// Write receives the log of the Go client.
+func (v *victim) Write(line []byte) (int, error) {
+	v.update(func(r *victimReport) { r.GoLog += "\n" + string(bytes.TrimSpace(line)) })
+	return len(line), nil
+}
+
 func (v *victim) newHTTPClient() *httpClient {
 	return &httpClient{
 		http:    v.cfg.Profile.HTTPClient(v.cfg.Profile.App),
@@ -147,7 +156,8 @@ func (v *victim) newHTTPClient() *httpClient {
 func (v *victim) hold(t *testing.T) {
 	ctx := t.Context()
 	var err error
-	v.client, err = connectApp(ctx, v.cfg.Profile, v.cfg.NATS, client.WithTTL(victimTTL))
+	v.client, err = connectApp(ctx, v.cfg.Profile, v.cfg.NATS, client.WithTTL(victimTTL),
+		client.WithSlog(slog.New(slog.NewTextHandler(v, nil))))
 	testenv.Must(t, err)
 	for i := range victimHolders {
 		session, err := v.client.NewSession(ctx, client.WithTTL(victimTTL))

@@ -31,6 +31,9 @@ var (
 
 const (
 	maxVictimAcquire = time.Second
+	// The Go client leaves a server that is silent for 250 ms. With one node, it has no other server, so
+	// it repeats its TLS handshake and login at the flooded one.
+	maxVictimReconnect = time.Second
 
 	maxFloodBytes = 32 << 20 // of the requests in flight
 	soloRounds    = 5
@@ -101,9 +104,9 @@ func (r *floodResult) String() string {
 	ms := func(d time.Duration) float64 { return d.Seconds() * 1000 }
 	v := &r.victim
 	return fmt.Sprintf("%s: CPU %.2f ms alone, %.2f ms per served; %d callers, %d served, %d BUSY; "+
-		"acquire %.0f ms Go, %.0f ms HTTP, %.0f ms with stalls; renewal %.0f ms HTTP; lease left %.0f ms Go; RSS %d MiB",
+		"acquire %.0f ms Go, %.0f ms HTTP, %.0f ms with stalls; renewal %.0f ms HTTP; lease left %.0f ms Go; RSS %d MiB%s",
 		r.name, ms(r.cost), ms(r.floodCPU)/float64(max(1, r.served)), r.callers, r.served, r.busy,
-		ms(v.GoAcquire), ms(v.HTTPAcquire), ms(v.RawAcquire), ms(v.HTTPRenewal), ms(v.GoLeaseLeft), r.peakRSS)
+		ms(v.GoAcquire), ms(v.HTTPAcquire), ms(v.RawAcquire), ms(v.HTTPRenewal), ms(v.GoLeaseLeft), r.peakRSS, v.GoLog)
 }
 
 func logWorst(t *testing.T, title string, results []*floodResult, by func(*floodResult) time.Duration) {
@@ -126,9 +129,13 @@ func (s *isolationSite) walk(t *testing.T, e *floodEntry, result *floodResult) (
 	}
 	testenv.Must(t, s.checkNodes())
 	result.victim = commandVictim(t, s.victim, victimVerify)
-	if latency := result.victim.acquire(); latency > maxVictimAcquire {
-		t.Errorf("the other tenant acquired a free lock in %v, want at most %v", latency.Round(time.Millisecond),
-			maxVictimAcquire)
+	goLimit := maxVictimAcquire
+	if *flagIsolationNodes == 1 && strings.Contains(result.victim.GoLog, "trying another server") {
+		goLimit += maxVictimReconnect
+	}
+	if v := &result.victim; v.GoAcquire > goLimit || v.HTTPAcquire > maxVictimAcquire {
+		t.Errorf("the other tenant acquired a free lock in %v with Go and %v with HTTP, want at most %v and %v",
+			v.GoAcquire.Round(time.Millisecond), v.HTTPAcquire.Round(time.Millisecond), goLimit, maxVictimAcquire)
 	}
 	if failures := result.victim.Failures; len(failures) > 0 {
 		t.Fatalf("the other tenant had %d failures, first:\n%s", len(failures),
