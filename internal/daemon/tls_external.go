@@ -44,11 +44,8 @@ func (d *Daemon) watchExternalTLS(ctx context.Context) {
 	servers := make(map[string]*x509.Certificate)
 	every(ctx, externalPollInterval, func() bool {
 		d.checkExternalCA()
-		if time.Since(probed) < externalProbeInterval {
+		if time.Since(probed) < externalProbeInterval || !connectedWithTLS(d.svc.Conn(), &d.cfg) {
 			return true
-		}
-		if _, err := d.svc.Conn().TLSConnectionState(); err != nil {
-			return true // disconnected, or without TLS
 		}
 		probed = time.Now()
 		first := d.probeExternalServers(ctx, servers)
@@ -64,6 +61,13 @@ func (d *Daemon) watchExternalTLS(ctx context.Context) {
 		}
 		return true
 	})
+}
+
+// connectedWithTLS avoids nats.go's TLSConnectionState, which has a data race with a reconnect.
+func connectedWithTLS(nc *nats.Conn, cfg *config.Config) bool {
+	urls := strings.ToLower(cfg.NATSExternal)
+	return nc.IsConnected() && (nc.TLSRequired() || cfg.HasTLS() || cfg.NATSLogin.CAFile != "" ||
+		strings.Contains(urls, "tls://") || strings.Contains(urls, "wss://"))
 }
 
 // checkExternalCA validates --nats-ca, which the next connection attempt reads.
