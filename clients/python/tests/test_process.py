@@ -13,8 +13,17 @@ import warnings
 from cluster import HERE, ClusterTest, until
 from faults import Proxy
 
-FORKS = {"os.fork": "fork = os.fork\n",
-         "without hooks": "import ctypes; fork = ctypes.PyDLL(None).fork\n"}
+# Since 3.13, Python lists the threads that wait for a lock, with entries on their stacks. A child's
+# new threads reuse those stacks, so the interpreter can crash unless the child empties that list.
+FORK_WITHOUT_HOOKS = """
+import ctypes
+def fork(native=ctypes.PyDLL(None)):
+    pid = native.fork()
+    if pid == 0 and hasattr(native, "_PyParkingLot_AfterFork"):
+        native._PyParkingLot_AfterFork()
+    return pid
+"""
+FORKS = {"os.fork": "fork = os.fork\n", "without hooks": FORK_WITHOUT_HOOKS}
 
 
 class ForkTest(ClusterTest):
