@@ -61,7 +61,7 @@ type Config struct {
 	// Settings of peer connections. Zero selects the transport's default.
 	TCPLinger    time.Duration // if positive, Close waits for unsent bytes
 	TCPBlockSize int           // bytes per write system call
-	PeerBacklog  int           // concurrent peer handshakes; default: the number of members
+	PeerBacklog  int           // peers that can handshake at once
 	PeerIPTTL    int
 
 	PeerTransport    string // tcp (default), udp or http

@@ -94,7 +94,8 @@ func NewFlags(f *pflag.FlagSet) *Flags {
 		"how long to wait for unsent data when closing a peer connection")
 	flagvalue.SizeVar(f, &cfg.TCPBlockSize, "tcp-block-size", "maximum bytes per write to a peer connection")
 	f.IntVar(&cfg.PeerBacklog, "peer-backlog", 0,
-		"maximum concurrent peer handshakes (default the number of members, or 16 if --peers lists no other member)")
+		"number of peers that can handshake at once, with four connections each "+
+			"(default the number of members, or 16 if --peers lists no other member)")
 	f.IntVar(&cfg.PeerIPTTL, "peer-ip-ttl", 64, "IP time-to-live of packets sent to peers")
 	f.DurationVar(&cfg.GracefulStopTimeout, "graceful-stop-timeout", 0,
 		"how long each step of a shutdown waits for open connections: HTTP, NATS and peers; if unset, "+
