@@ -224,7 +224,7 @@ func verifyLeaf(cfg *Config, leaf *x509.Certificate, now time.Time) error {
 func explainChainError(cfg *Config, err error, now time.Time) error {
 	var invalid x509.CertificateInvalidError
 	if !errors.As(err, &invalid) || invalid.Reason != x509.Expired {
-		return fmt.Errorf("%w: use a certificate from the cluster's CA, or add the issuing CA to %s on all members",
+		return fmt.Errorf("%w: add the issuing CA to %s on all members, or use a certificate from the cluster's CA",
 			err, cfg.Authority)
 	}
 	issuer := fmt.Sprintf("the issuer certificate %q", invalid.Cert.Subject)
