@@ -71,7 +71,7 @@ func applyExceptions(s shell, exceptions []testException) {
 }
 
 // TestClientsReleasedClients runs each release's clients and their tests, changed only by
-// timingExceptions, against the server of the working tree.
+// environmentExceptions, against the server of the working tree.
 func TestClientsReleasedClients(t *testing.T) {
 	forEachClientRelease(t, func(t *testing.T, r release) { runClientSuites(t, r, r.Export(t)) })
 }
@@ -99,7 +99,7 @@ func testReleasedServer(t *testing.T, r release) {
 // runClientSuites runs a release's Python and JavaScript tests below root against the working tree's
 // server.
 func runClientSuites(t *testing.T, r release, root string) {
-	applyExceptions(shell{t: t, dir: root}, timingExceptions[r.Version])
+	applyExceptions(shell{t: t, dir: root}, environmentExceptions[r.Version])
 	if !r.AtLeast("0.4.0") {
 		runClientScripts(t, root, "python3 -m unittest discover -b clients/python/tests",
 			"node --test --test-reporter=tap clients/js/test/*.test.mjs")
@@ -141,9 +141,11 @@ func runClientScripts(t *testing.T, root, python, javaScript string, env ...stri
 
 type testException struct{ file, test, reason, old, new string }
 
-// timingExceptions removes the assertions that depend on the load, the date or the time of day.
-var timingExceptions = map[string][]testException{"0.3.0": {frozenTimeWarning}, "0.4.0": {
+// environmentExceptions removes a test's dependence on the load, the date, the time of day or the
+// version of its runtime.
+var environmentExceptions = map[string][]testException{"0.3.0": {frozenTimeWarning}, "0.4.0": {
 	frozenTimeWarning,
+	closedProxySocket,
 	{
 		"python/tests/test_election.py", "test_observer_outlasts_an_outage",
 		"a busy proxy needs more than 0.2 s for the client's first response",
@@ -178,6 +180,7 @@ var timingExceptions = map[string][]testException{"0.3.0": {frozenTimeWarning}, 
 		"output.match(/COORDD_JOB/g)", "output.match(/COORDD_JOB(?!.*the job runs, but may)/g)",
 	},
 }, "0.5.0": {
+	closedProxySocket,
 	{
 		"js/test/job_records.test.mjs", "every failure has its reason", renewsSlowGrant,
 		"const untilLost = signal => new Promise(resolve => signal.addEventListener('abort', resolve))",
@@ -200,6 +203,12 @@ var frozenTimeWarning = testException{
 	"import freezegun, logging\n" +
 		"logging.getLogger('coordd').addFilter(lambda r: 'this caller started' not in r.getMessage())\n" +
 		"with c.lock(name + \"/before\"",
+}
+
+var closedProxySocket = testException{
+	"js/test/responses.test.mjs", "a wait with a short TTL outlasts a slow handshake",
+	"Node.js 26 throws if the test's proxy pipes to a closed socket",
+	"// longer than a third of the TTL\n", "// longer than a third of the TTL\n    if (downstream.destroyed) return\n",
 }
 
 // releasedExceptions lists every other change to a release's tests, by version. Each replaces one use of
