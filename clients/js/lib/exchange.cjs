@@ -85,6 +85,8 @@ class Exchange {
       this.failAll(err)
     } finally {
       this.end()
+      // An ended exchange can survive until a full garbage collection, but its operations must not.
+      this.attempts = []
     }
   }
 
@@ -147,13 +149,15 @@ class Exchange {
    */
   #write(connection, message, clusterID, onData) {
     this.setAlarm()
-    return new Promise(resolve => {
+    /** @type {Promise<void>} whose callbacks do not keep the message in memory */
+    const done = new Promise(resolve => {
       connection.onChange = () => {
         if (!connection.error) onData()
         if (connection.error || connection.response.done) resolve()
       }
-      connection.write(this.endpoint.encode(message, clusterID))
     })
+    connection.write(this.endpoint.encode(message, clusterID))
+    return done
   }
 
   /** @param {Connection} connection */

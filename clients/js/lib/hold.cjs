@@ -33,6 +33,27 @@ function releasedReason(name) {
   return reason
 }
 
+/**
+ * The request of a background renewal. V8 would see a burst of object literals survive, and then
+ * allocate every later one in its old generation.
+ */
+class Renewal extends Cancellation {
+  #lease
+  background = true
+
+  /** @param {Lease} lease @param {number} length of that lease */
+  constructor(lease, length) {
+    super()
+    this.#lease = lease
+    this.timeout = length
+    this.attemptTimeout = length / 4
+  }
+
+  get signals() { return [this] }
+
+  leaseLeft = () => this.#lease.left(now())
+}
+
 class Hold {
   #context
   #target
@@ -44,8 +65,8 @@ class Hold {
   #renewAfter = 0
   /** @type {AbortController | undefined} created on demand: a signal is expensive */
   #controller
-  /** @type {Cancellation | undefined} */
-  #renewals
+  /** @type {Renewal | undefined} */
+  #renewal
   /** @type {((reason: LockLost) => void)[] | undefined} */
   #revocationListeners
   /** @type {unknown} */
@@ -157,21 +178,15 @@ class Hold {
 
   #renewInBackground() {
     if (!this.remaining()) return Promise.resolve()
-    this.#renewals = new Cancellation()
+    this.#renewal = new Renewal(this.#lease, this.#length)
     /** @param {unknown} err */
     const finish = err => {
       this.#renewalError = err
       this.#renewing = false
-      this.#renewals = undefined
+      this.#renewal = undefined
       this.remaining()
     }
-    return this.renew({
-      timeout: this.#length,
-      attemptTimeout: this.#length / 4,
-      leaseLeft: () => this.#lease.left(now()),
-      signals: [this.#renewals],
-      background: true,
-    }).then(finish, finish)
+    return this.renew(this.#renewal).then(finish, finish)
   }
 
   /** Keeps the process running until the hold ends. */
@@ -236,7 +251,7 @@ class Hold {
     if (this.#keepsProcessRunning) unrefProcess()
     this.#context.remove(this)
     this.#context.hook?.onEnd(this, reason === 'released' ? undefined : reason)
-    this.#renewals?.abort(this.ended)
+    this.#renewal?.abort(this.ended)
     this.#controller?.abort(this.ended)
   }
 

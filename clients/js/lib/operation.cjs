@@ -334,6 +334,9 @@ class Operation {
     if (this.#ended) return
     this.#ended = true
     if (this.#startedDelivery) this.#startedDelivery.ended = true
+    // After a backlog, the operation is in V8's old generation, and would keep these in memory.
+    this.#startedDelivery = undefined
+    this.#body = undefined
     this.#transport.lanes.remove(this)
     for (const subscription of this.#subscriptions) subscription.remove()
     if (!this.#request.background) unrefProcess()
