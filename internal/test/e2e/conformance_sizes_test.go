@@ -28,6 +28,8 @@ const (
 	maxConnections = 32
 	maxThreads     = 32
 	maxMiB         = 200
+	// nodeMiB is what the young generation of Node.js 26 adds: it has up to 64 MiB instead of 32.
+	nodeMiB = 32
 
 	semaphoreLimit = 20
 	// beyondDefaultTTL is long enough for a lock without renewals to expire.
@@ -72,7 +74,7 @@ func runSizeScenario(t *testing.T, form string, steps ...scenarioStep) {
 			peaks := watchUsage(t, a.process.PID())
 			s.run([]*actor{a}, prints("ready"), startCall, acquiresAll, works)
 			s.run([]*actor{a}, steps...)
-			peaks().check(t, clients)
+			peaks().check(t, clients, kind)
 			t.Logf("the machine stalled a thread for %v of %v",
 				stalls.between(began, time.Now()).Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
 		})
@@ -127,7 +129,10 @@ var passedSemaphore = eachActor(func(s *scenarioRun, a *actor) error {
 // usage is the resources of a process.
 type usage struct{ connections, threads, mib int }
 
-func (u usage) check(t *testing.T, clients clientSet) {
+func (u usage) check(t *testing.T, clients clientSet, kind clientKind) {
+	if kind == javaScriptClient {
+		clients.Runtime.MiB = max(clients.Runtime.MiB, nodeMiB)
+	}
 	t.Logf("peaks: %d connections, %d threads, %d MiB", u.connections, u.threads, u.mib)
 	for _, resource := range []struct {
 		name        string
