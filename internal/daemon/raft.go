@@ -119,7 +119,8 @@ func (d *Daemon) transferLeadership(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout+2*d.cfg.ElectionTimeoutMax)
 	defer cancel()
 	if err := d.svc.TransferLeadership(ctx); err != nil {
-		d.log.Warn("leadership transfer failed; remaining members will elect a leader", "error", err)
+		d.log.Warn("leadership transfer failed; remaining members will elect a leader if they have a quorum",
+			"error", err)
 	}
 }
 
