@@ -22,23 +22,32 @@ var flagFlood = flag.Duration("load.flood", 2*time.Second, "how long a client se
 // TestLoadFlood makes one client send requests without waiting for responses, and compares another
 // client's latency with the idle baseline.
 func TestLoadFlood(t *testing.T) {
+	const maxFloodExtension = 5 * time.Second
 	c := startLoadCluster(t, *flagElection)
 	w := newWorkload(c, 1000)
 	w.during(1, func(ctx context.Context) {
 		w.waitFor(100)
-		measure := func(what string, flood func(end time.Time) (sent int)) {
+		measure := func(what string, flood func(context.Context) (sent int)) {
 			term, from := w.term(), time.Now()
-			sent := flood(from.Add(*flagFlood))
-			t.Logf("%-24s %8d sent; %s", what, sent, w.latencies(from, time.Now()))
+			flooding, stop := context.WithTimeout(ctx, *flagFlood+maxFloodExtension)
+			// A short flood continues until the other client has a grant, which gives a latency.
+			go func() {
+				defer stop()
+				for pause(flooding, *flagFlood); flooding.Err() == nil && w.servedSince(from) == 0; {
+					pause(flooding, 10*time.Millisecond)
+				}
+			}()
+			sent := flood(flooding)
+			t.Logf("%-24s %8d sent in %.1f s; %s", what, sent, time.Since(from).Seconds(), w.latencies(from, time.Now()))
 			if n := w.term() - term; n > 0 { // a flood must not cause an election
 				t.Errorf("%s: %d elections", what, n)
 			}
 		}
-		measure("nothing", func(end time.Time) int { pause(ctx, time.Until(end)); return 0 })
+		measure("nothing", func(ctx context.Context) int { <-ctx.Done(); return 0 })
 		for _, verb := range []string{"lock.get", "lock.list", "id.next", "lock.acquire", "malformed"} {
 			leader := c.waitLeader(nil)
-			measure(verb+", leader's server", func(end time.Time) int { return floodRequests(t, leader, verb, false, end) })
-			measure(verb+", another's", func(end time.Time) int { return floodRequests(t, c.Others(leader)[0], verb, false, end) })
+			measure(verb+", leader's server", func(ctx context.Context) int { return floodRequests(ctx, t, leader, verb, false) })
+			measure(verb+", another's", func(ctx context.Context) int { return floodRequests(ctx, t, c.Others(leader)[0], verb, false) })
 		}
 	})
 	t.Logf("the largest node uses %d MiB", max(residentMiB(c.Members[0]), residentMiB(c.Members[1]), residentMiB(c.Members[2])))
@@ -52,9 +61,9 @@ func (c *cluster) term() (term uint64) {
 	return term
 }
 
-// floodRequests sends one kind of request to a node's NATS server until end, and returns the number
-// sent. A crowd has its own namespace and thousands of inboxes.
-func floodRequests(t *testing.T, to *node, verb string, crowd bool, end time.Time) (sent int) {
+// floodRequests sends one kind of request to a node's NATS server until ctx is done, and returns the
+// number sent. A crowd has its own namespace and thousands of inboxes.
+func floodRequests(ctx context.Context, t *testing.T, to *node, verb string, crowd bool) (sent int) {
 	l := dialLoad(t, clusterOf(t, to.Profile, to.Binary, to))
 	defer l.nc.Close()
 	l.open(1, loadTTL)
@@ -75,7 +84,7 @@ func floodRequests(t *testing.T, to *node, verb string, crowd bool, end time.Tim
 	if _, err := l.nc.Subscribe(inbox, func(*nats.Msg) {}); err != nil {
 		t.Fatal(err)
 	}
-	for ; time.Now().Before(end); sent++ {
+	for ; ctx.Err() == nil; sent++ {
 		if verb == "lock.acquire" {
 			seq := uint64(sent + 1)
 			body, _ = proto.Marshal(&coorddv1.LockAcquireRequest{Session: l.sessions[0], Secret: loadSecret, Seq: seq, Ack: seq})
@@ -99,17 +108,17 @@ func TestLoadCrowdFlood(t *testing.T) {
 	for _, verbs := range [][2]string{{"lock.acquire", "lock.release"}, {"lock.get", "lock.why"}} {
 		leader := c.waitLeader(nil)
 		l := dialLoad(t, clusterOf(t, leader.Profile, leader.Binary, leader))
-		end := time.Now().Add(*flagFlood)
+		flooding, stop := context.WithTimeout(t.Context(), *flagFlood)
 		var requests sync.WaitGroup
 		var sent, lost atomic.Int64
 		var goroutines float64
-		requests.Go(func() { floodRequests(t, leader, verbs[0], true, end) })
+		requests.Go(func() { floodRequests(flooding, t, leader, verbs[0], true) })
 		requests.Go(func() {
-			for ; time.Now().Before(end); pause(t.Context(), 100*time.Millisecond) {
+			for ; flooding.Err() == nil; pause(flooding, 100*time.Millisecond) {
 				goroutines = max(goroutines, leader.Metric("go_goroutines"))
 			}
 		})
-		for ; time.Now().Before(end); pause(t.Context(), 5*time.Millisecond) {
+		for ; flooding.Err() == nil; pause(flooding, 5*time.Millisecond) {
 			verb := verbs[sent.Add(1)%2]
 			requests.Go(func() {
 				// An error response counts too.
@@ -119,6 +128,7 @@ func TestLoadCrowdFlood(t *testing.T) {
 			})
 		}
 		requests.Wait()
+		stop()
 		t.Logf("%s: %d of %d requests had no response; the leader had up to %.0f goroutines and uses %d MiB",
 			verbs[0], lost.Load(), sent.Load(), goroutines, residentMiB(leader))
 		if lost.Load() > sent.Load()/2 {
