@@ -32,8 +32,9 @@ type floodEntry struct {
 const (
 	natsFloodCallers = floodConnections * 1024 // the limit of requests in flight per client
 	httpFloodCallers = 256
-	// sampleDivisor is the ratio of a slow batch to its sample.
-	sampleDivisor = 64
+	// sampleDivisor is the ratio of a slow batch to its sample. Even on a slow core, the sample must
+	// end within the 2 s that the gateway gives its longest attempt.
+	sampleDivisor = 256
 	// sessionFloodCallers fit into the rest of the quota, each with a session and a hold.
 	sessionFloodCallers = 2048
 )
