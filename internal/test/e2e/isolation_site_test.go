@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -39,6 +40,7 @@ type isolationSite struct {
 	t          *testing.T // outlives the subtests
 	cluster    *cluster
 	millicores int
+	slowdown   float64 // see measureSlowdown
 	cgroups    []cgroup
 	tenant     testenv.User
 
@@ -67,13 +69,32 @@ func chartRequests(t *testing.T) (millicores, bytes int) {
 	return millicores, mebibytes << 20
 }
 
+// measureSlowdown returns how many times slower this machine's cores are than the core for which the
+// latency limits hold, or 1 if they are faster. A CPU limit grants time, so a slower core does less
+// work within it. The measurement uses no product code, so it cannot hide a slower product.
+func measureSlowdown(t *testing.T) float64 {
+	const reference = 6 * time.Millisecond
+	var times []time.Duration
+	for range 20 {
+		numbers := rand.New(rand.NewPCG(1, 2)).Perm(100_000)
+		began := time.Now()
+		slices.Sort(numbers)
+		times = append(times, time.Since(began))
+	}
+	fastest := slices.Min(times) // other load only adds time
+	slowdown := max(1, float64(fastest)/float64(reference))
+	t.Logf("a core sorts 100,000 numbers in %v instead of %v, so the latency limits are multiplied by %.1f",
+		fastest.Round(10*time.Microsecond), reference, slowdown)
+	return slowdown
+}
+
 func newIsolationSite(t *testing.T) *isolationSite {
 	bin := *flagIsolationBinary
 	if bin == "" {
 		bin = buildBinary(t)
 	}
 	p := testenv.Production(t)
-	s := &isolationSite{t: t, tenant: p.AddApp(t, floodNamespace)}
+	s := &isolationSite{t: t, tenant: p.AddApp(t, floodNamespace), slowdown: measureSlowdown(t)}
 	s.cluster = newClusterWith(t, p, bin, *flagIsolationNodes)
 	if *flagIsolationProfiles != "" {
 		s.cluster.Configure("--pprof")

@@ -129,13 +129,14 @@ func (s *isolationSite) walk(t *testing.T, e *floodEntry, result *floodResult) (
 	}
 	testenv.Must(t, s.checkNodes())
 	result.victim = commandVictim(t, s.victim, victimVerify)
-	goLimit := maxVictimAcquire
+	limit := time.Duration(s.slowdown * float64(maxVictimAcquire)).Round(time.Millisecond)
+	goLimit := limit
 	if *flagIsolationNodes == 1 && strings.Contains(result.victim.GoLog, "trying another server") {
 		goLimit += maxVictimReconnect
 	}
-	if v := &result.victim; v.GoAcquire > goLimit || v.HTTPAcquire > maxVictimAcquire {
+	if v := &result.victim; v.GoAcquire > goLimit || v.HTTPAcquire > limit {
 		t.Errorf("the other tenant acquired a free lock in %v with Go and %v with HTTP, want at most %v and %v",
-			v.GoAcquire.Round(time.Millisecond), v.HTTPAcquire.Round(time.Millisecond), goLimit, maxVictimAcquire)
+			v.GoAcquire.Round(time.Millisecond), v.HTTPAcquire.Round(time.Millisecond), goLimit, limit)
 	}
 	if failures := result.victim.Failures; len(failures) > 0 {
 		t.Fatalf("the other tenant had %d failures, first:\n%s", len(failures),
