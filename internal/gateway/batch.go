@@ -23,6 +23,8 @@ const (
 	// batchTimeout bounds all attempts together, unless Config.Timeout is set.
 	batchTimeout = 5 * time.Second
 	batchBackoff = 50 * time.Millisecond
+	// batchResponses leaves room for the late responses to earlier attempts.
+	batchResponses = 8
 )
 
 // batch forwards a batch unchanged, because no protobuf message matches the JSON form of its
@@ -39,9 +41,10 @@ func batch(c *call) error {
 	subject := c.g.prefix + verb.Batch.Subject(c.ns, "")
 	outcomeUnknown := false // an earlier attempt may have been executed
 	retries := session.NewRetry(0)
-	for timeout := batchAttemptTimeout; ; {
+	responses := make(chan input, batchResponses)
+	for attempt, timeout := uint64(0), batchAttemptTimeout; ; attempt++ {
 		sent := time.Now()
-		response, err := c.attemptBatch(ctx, subject, body, timeout)
+		response, err := c.attemptBatch(ctx, subject, body, timeout, attempt, responses)
 		switch {
 		case err == nil && outcomeUnknown && !resultsCoverLostAttempt(response):
 			return errBatchUnknown
@@ -94,27 +97,32 @@ func resultsCoverLostAttempt(response []byte) bool {
 	return true
 }
 
-func (c *call) attemptBatch(ctx context.Context, subject string, body []byte, timeout time.Duration) ([]byte, error) {
+// attemptBatch sends the batch once. It also accepts the late results of an earlier attempt, because
+// a slow batch outlasts every attempt.
+func (c *call) attemptBatch(batchCtx context.Context, subject string, body []byte, timeout time.Duration,
+	attempt uint64, responses chan input,
+) ([]byte, error) {
 	x := c.x
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(batchCtx, timeout)
 	defer cancel()
 	ctx, deny := context.WithCancelCause(ctx)
 	defer deny(nil)
 	denied := &denial{subject, func() { deny(nats.ErrPermissionViolation) }}
 	x.denials.watch(denied)
 	defer x.denials.unwatch(denied)
-	responses := make(chan input, 1)
 	id, err := x.inbox.open(x.nc, responses)
 	if err != nil {
 		return nil, err
 	}
-	defer x.inbox.forget(id)
+	context.AfterFunc(batchCtx, func() { x.inbox.forget(id) })
 	var msg *nats.Msg
-	request := &nats.Msg{Subject: subject, Reply: x.inbox.subject(id, 0), Data: body, Header: c.priorityHeader()}
-	if err = x.nc.PublishMsg(request); err == nil {
+	err = x.nc.PublishMsg(&nats.Msg{Subject: subject, Reply: x.inbox.subject(id, attempt), Data: body, Header: c.priorityHeader()})
+	for err == nil && msg == nil {
 		select {
 		case in := <-responses:
-			msg = in.msg
+			if in.attempt == attempt || !noResponders(in.msg) && in.msg.Header.Get(coorddv1.ErrorCodeHeader) == "" {
+				msg = in.msg
+			}
 		case <-ctx.Done():
 			err = ctx.Err()
 		}

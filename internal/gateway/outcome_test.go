@@ -25,9 +25,13 @@ import (
 const (
 	stepOK       = "ok"
 	stepSlow     = "slow" // stepOK after half of closeTimeout
+	stepLate     = "late" // lateBody after 3.5 s, which is longer than any attempt of a batch
+	stepLateBusy = "busy" // BUSY after the same time
 	stepLost     = "lost"
 	stepNoLeader = "no responders"
 )
+
+const lateBody = `{"results":[{}]}`
 
 // stubLeader responds to a gateway in virtual time. Each request with a verb consumes one of that
 // verb's steps, and the last step repeats. Other verbs succeed.
@@ -92,6 +96,13 @@ func (l *stubLeader) respond(m *nats.Msg) {
 	case step == stepSlow:
 		time.AfterFunc(closeTimeout/2, func() { _ = l.nc.PublishMsg(r) })
 		return
+	case step == stepLate || step == stepLateBusy:
+		r.Data = []byte(lateBody)
+		if step == stepLateBusy {
+			setError(r, coorddv1.CodeBusy)
+		}
+		time.AfterFunc(3500*time.Millisecond, func() { _ = l.nc.PublishMsg(r) })
+		return
 	case step == stepNoLeader:
 		r.Header = nats.Header{"Status": {"503"}}
 	case step == stepOK && verb == "session.open":
@@ -100,10 +111,14 @@ func (l *stubLeader) respond(m *nats.Msg) {
 	case step[0] == '{':
 		r.Data = []byte(step)
 	default:
-		r.Header = nats.Header{coorddv1.ErrorCodeHeader: {step}}
-		r.Data, _ = protojson.Marshal(&coorddv1.ErrorReply{Error: coorddv1.NewError(step, "stub")})
+		setError(r, step)
 	}
 	_ = l.nc.PublishMsg(r)
+}
+
+func setError(r *nats.Msg, code string) {
+	r.Header = nats.Header{coorddv1.ErrorCodeHeader: {code}}
+	r.Data, _ = protojson.Marshal(&coorddv1.ErrorReply{Error: coorddv1.NewError(code, "stub")})
 }
 
 func (l *stubLeader) received() []string {
@@ -177,6 +192,28 @@ func TestRejectionIsConclusiveAfterUnansweredAttempt(t *testing.T) {
 		t.Run(test.verb, func(t *testing.T) {
 			withStubLeader(t, map[string][]string{test.verb: {stepLost, test.last}}, func(t *testing.T, l *stubLeader) {
 				wantStatus(t, l.start(t.Context(), test.route)(), test.status)
+			})
+		})
+	}
+}
+
+func TestBatchUsesLateResults(t *testing.T) {
+	for name, test := range map[string]struct {
+		steps  []string
+		status int
+	}{
+		"every attempt is slow": {[]string{stepLate}, 200},
+		"retries are rejected":  {[]string{stepLate, coorddv1.CodeBusy}, 200},
+		// A late rejection says nothing about the attempts that followed.
+		"late rejection": {[]string{stepLateBusy, stepLost}, 504},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withStubLeader(t, map[string][]string{"batch": test.steps}, func(t *testing.T, l *stubLeader) {
+				w := l.start(t.Context(), "POST /batch")()
+				wantStatus(t, w, test.status)
+				if test.status == 200 && strings.TrimSpace(w.Body.String()) != lateBody {
+					t.Errorf("POST /batch returned %s, want %s", w.Body, lateBody)
+				}
 			})
 		})
 	}
