@@ -80,7 +80,7 @@ func TestReferenceRoutes(t *testing.T) {
 	p.Text("The tables omit the `"+namespaceParam+"` parameter and the",
 		"[`"+clusterHeader+"` header](http.md#stay-with-one-cluster). *session* stands for the",
 		"[fields of a session request](../protocol.md#session-requests-and-retries):",
-		"`"+strings.Join(envelope, "`, `")+"`.")
+		"`"+strings.Join(envelope, "`, `")+"`. `POST /batch` takes [a document](../protocol.md#batches) with a `seq` in each command.")
 	rest := slices.DeleteFunc(slices.Clone(routes), isVariant)
 	for _, s := range routeSections {
 		p.Text("##", s.title)

@@ -1,8 +1,10 @@
 package service_test
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -192,6 +194,38 @@ func TestBatch(t *testing.T) {
 	var got coorddv1.LockAcquireReply
 	if len(reply.Results) != 2 || proto.Unmarshal(reply.Results[0].Raw, &got) != nil || got.State != coorddv1.LockAcquireReply_GRANTED || reply.Results[1].Error.GetCode() != "LOCKED" {
 		t.Errorf("%v", &reply)
+	}
+}
+
+// Without ack, a batch acknowledges what preceded it, but none of its own commands.
+func TestBatchWithoutAck(t *testing.T) {
+	t.Parallel()
+	u := alone(t)
+	_, s := u.Session()
+	u.OK(base+"id.create.s", `{`+s+`,"seq":1}`)
+	allocate := func(seqs ...int) (outcomes []string) {
+		var commands []string
+		for _, seq := range seqs {
+			commands = append(commands, fmt.Sprintf(`{"seq":%d,"verb":"id.alloc","name":"s","body":{"count":1}}`, seq))
+		}
+		for _, r := range u.OK(base+"batch", `{`+s+`,"commands":[`+strings.Join(commands, ",")+`]}`).List("results") {
+			outcomes = append(outcomes, cmp.Or(r.Code(), r.Str("lo")))
+		}
+		return outcomes
+	}
+	for _, step := range []struct {
+		name string
+		seqs []int
+		want []string
+	}{
+		{"first attempt", []int{2, 4, 3}, []string{"1", "2", "3"}},
+		{"retry", []int{2, 4, 3}, []string{"1", "2", "3"}},
+		{"batch that exceeds the window", []int{5, 5000}, []string{"4", "5"}},
+		{"retry after a later batch", []int{4}, []string{"REQUEST_STALE"}},
+	} {
+		if got := allocate(step.seqs...); !slices.Equal(got, step.want) {
+			t.Errorf("%s: the seqs %v returned %v, want %v", step.name, step.seqs, got, step.want)
+		}
 	}
 }
 
