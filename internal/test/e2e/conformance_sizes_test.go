@@ -43,7 +43,7 @@ func TestSizeOfFreeLocks(t *testing.T) {
 	runSizeScenario(t, manyLocksForm,
 		holdersAre(*flagSize, "after the acquisitions"), killLeader,
 		throughout(beyondDefaultTTL, holdersAre(*flagSize, "after the leader was killed")),
-		finishWork, prints("valid"), endsWith("ok"), holdersAre(0, "after the release"))
+		finishWork, prints("valid"), endsWith("ok"), releasedAll)
 }
 
 // TestSizeOfSemaphoreQueue passes many tasks through one semaphore, under an unrelated lock.
@@ -97,15 +97,28 @@ func killLeader(s *scenarioRun, _ []*actor) { natstest.WaitLeader(s.t, s.cluster
 
 // holdersAre checks the number of holds in the namespace.
 func holdersAre(want int, when string) scenarioStep {
-	return eachActor(func(s *scenarioRun, _ *actor) error {
-		totals := new(coorddv1.TotalsReply)
-		err := s.operator.Operator().Ask(s.t.Context(), verb.NamespaceTotals.Name, "", new(coorddv1.TotalsRequest), totals)
-		if err == nil && int(totals.GetHolders()) != want {
-			return fmt.Errorf("the namespace has %d holders %s, want %d", totals.GetHolders(), when, want)
-		}
-		return err
-	})
+	return eachActor(func(s *scenarioRun, _ *actor) error { return s.checkHolders(want, when) })
 }
+
+func (s *scenarioRun) checkHolders(want int, when string) error {
+	totals := new(coorddv1.TotalsReply)
+	err := s.operator.Operator().Ask(s.t.Context(), verb.NamespaceTotals.Name, "", new(coorddv1.TotalsRequest), totals)
+	if err == nil && int(totals.GetHolders()) != want {
+		return fmt.Errorf("the namespace has %d holders %s, want %d", totals.GetHolders(), when, want)
+	}
+	return err
+}
+
+// releasedAll waits for the releases, which continue in the background after the client's timeout.
+var releasedAll = eachActor(func(s *scenarioRun, _ *actor) error {
+	if err := testenv.Poll("the releases", func() error { return s.checkHolders(0, "after the release") }); err != nil {
+		return err
+	}
+	if expired := natstest.WaitLeader(s.t, s.cluster.Members).Metric("coordd_lock_expirations_total"); expired != 0 {
+		return fmt.Errorf("%v locks expired, want the client to release all", expired)
+	}
+	return nil
+})
 
 // passedSemaphore uses the fencing tokens to count the grants, because each has its own.
 var passedSemaphore = eachActor(func(s *scenarioRun, a *actor) error {
