@@ -12,7 +12,9 @@ import io.github.coordd.UnavailableException;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.security.GeneralSecurityException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -26,6 +28,9 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLEngine;
+import javax.net.ssl.TrustManager;
 
 /** The actor of the conformance suite. docs/reference/writing-a-client.md describes its input and output. */
 public final class Actor {
@@ -64,7 +69,7 @@ public final class Actor {
     client = builder.environment().build();
   }
 
-  public static void main(String[] args) throws IOException {
+  public static void main(String[] args) throws IOException, GeneralSecurityException {
     if (args[0].equals("describe")) {
       describe();
       return;
@@ -72,6 +77,7 @@ public final class Actor {
     ClientThreads.enforceLimit();
     Actor actor = new Actor(new Gson().fromJson(args[0], Options.class));
     Runtime.getRuntime().addShutdownHook(new Thread(actor::stopCalls));
+    loadTls();
     System.out.println("ready");
     BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     try {
@@ -83,6 +89,15 @@ public final class Actor {
     } finally {
       Runtime.getRuntime().halt(1); // a normal exit would wait for the shutdown hook
     }
+  }
+
+  /** Loads the JVM's TLS code. The suite starts one actor at a time, but times the first calls of many at once. */
+  private static void loadTls() throws IOException, GeneralSecurityException {
+    SSLContext context = SSLContext.getInstance("TLS");
+    context.init(null, new TrustManager[0], null);
+    SSLEngine engine = context.createSSLEngine();
+    engine.setUseClientMode(true);
+    engine.wrap(ByteBuffer.allocate(0), ByteBuffer.allocate(engine.getSession().getPacketBufferSize()));
   }
 
   private static void describe() {
