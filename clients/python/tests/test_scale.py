@@ -221,9 +221,10 @@ class SharedTest(ClusterTest, unittest.IsolatedAsyncioTestCase):
         self.addCleanup(resume.set)
         c = coordd.AsyncClient(self.c)
         async with c.lock(self.name, ttl=6) as lock:
-            job = c.once(self.name + "/job", lambda _: None, cron="@daily")  # warns of by_time
-            await asyncio.wait_for(job, TIMEOUT)
-            self.assertTrue(await asyncio.to_thread(blocked.wait, TIMEOUT))
+            for period in ("24h", "12h"):  # the second run of a scheduled time logs a warning
+                key = "2026-01-05T02:00:00Z/cron/" + period
+                await asyncio.wait_for(c.once(self.name + "/job", lambda _: None, key), TIMEOUT)
+            self.assertTrue(await asyncio.to_thread(blocked.wait, TIMEOUT), "a warning was logged")
             later = time.monotonic() + lock.remaining() + 1
             await asyncio.to_thread(until, "a renewal",
                                     lambda: time.monotonic() + lock.remaining() > later
