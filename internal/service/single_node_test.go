@@ -197,35 +197,50 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// Without ack, a batch acknowledges what preceded it, but none of its own commands.
-func TestBatchWithoutAck(t *testing.T) {
+// batchOf sends one command per seq, and returns each result's error code or else its field "lo".
+func batchOf(u *single, envelope, command string, seqs ...int) (outcomes []string) {
+	u.T.Helper()
+	var commands []string
+	for _, seq := range seqs {
+		commands = append(commands, fmt.Sprintf(`{"seq":%d,%s}`, seq, command))
+	}
+	for _, r := range u.OK(base+"batch", `{`+envelope+`,"commands":[`+strings.Join(commands, ",")+`]}`).List("results") {
+		outcomes = append(outcomes, cmp.Or(r.Code(), r.Str("lo")))
+	}
+	return outcomes
+}
+
+// The retry of a batch returns the results from its ack on, and executes no command again.
+func TestBatchRetry(t *testing.T) {
 	t.Parallel()
 	u := alone(t)
 	_, s := u.Session()
 	u.OK(base+"id.create.s", `{`+s+`,"seq":1}`)
-	allocate := func(seqs ...int) (outcomes []string) {
-		var commands []string
-		for _, seq := range seqs {
-			commands = append(commands, fmt.Sprintf(`{"seq":%d,"verb":"id.alloc","name":"s","body":{"count":1}}`, seq))
-		}
-		for _, r := range u.OK(base+"batch", `{`+s+`,"commands":[`+strings.Join(commands, ",")+`]}`).List("results") {
-			outcomes = append(outcomes, cmp.Or(r.Code(), r.Str("lo")))
-		}
-		return outcomes
-	}
 	for _, step := range []struct {
-		name string
-		seqs []int
-		want []string
+		name, ack string
+		seqs      []int
+		want      []string
 	}{
-		{"first attempt", []int{2, 4, 3}, []string{"1", "2", "3"}},
-		{"retry", []int{2, 4, 3}, []string{"1", "2", "3"}},
-		{"batch that exceeds the window", []int{5, 5000}, []string{"4", "5"}},
-		{"retry after a later batch", []int{4}, []string{"REQUEST_STALE"}},
+		{"first attempt with ack", `,"ack":2`, []int{2, 4, 3}, []string{"1", "2", "3"}},
+		{"retry with ack", `,"ack":2`, []int{2, 4, 3}, []string{"1", "2", "3"}},
+		{"first attempt without ack", "", []int{5, 6}, []string{"4", "5"}},
+		{"retry without ack", "", []int{5, 6}, []string{"REQUEST_STALE", "5"}},
 	} {
-		if got := allocate(step.seqs...); !slices.Equal(got, step.want) {
+		got := batchOf(u, s+step.ack, `"verb":"id.alloc","name":"s","body":{"count":1}`, step.seqs...)
+		if !slices.Equal(got, step.want) {
 			t.Errorf("%s: the seqs %v returned %v, want %v", step.name, step.seqs, got, step.want)
 		}
+	}
+}
+
+// A batch without ack needs no room in the window, which is four requests in a cleanup session.
+func TestBatchWithoutAckExceedsWindow(t *testing.T) {
+	t.Parallel()
+	u := alone(t)
+	_, s := u.Open(`{"ttl":"120s","metadata":{"coordd.cleanup":"true"}}`)
+	got := batchOf(u, s, `"verb":"id.delete","name":"missing"`, 1, 2, 3, 4, 5, 6)
+	if want := slices.Repeat([]string{"SEQ_NOT_FOUND"}, 6); !slices.Equal(got, want) {
+		t.Errorf("a batch of six deletions returned %v, want %v", got, want)
 	}
 }
 

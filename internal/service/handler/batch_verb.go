@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 
@@ -183,26 +182,7 @@ func (r *Request) addBatch(node Node, m *coorddv1.BatchRequest, cmds []nested) *
 	if lowest != admit.Keepalive {
 		r.Priority = min(r.Priority, admit.Renewal)
 	}
-	if outer.ack == 0 {
-		keepResults(r.Commands)
-	}
 	return nil
-}
-
-// keepResults sets the default ack of a batch. A command without one acknowledges all lower seqs,
-// which would discard the results that a retry of the batch needs.
-func keepResults(cmds []machine.Command) {
-	lowest := uint64(math.MaxUint64)
-	for i := range cmds {
-		if seq := cmds[i].Seq; seq != 0 {
-			lowest = min(lowest, seq)
-		}
-	}
-	for i := range cmds {
-		if c := &cmds[i]; c.Seq != 0 {
-			c.Ack = c.Seq - min(c.Seq-lowest, machine.Window-1) // keeps the seq inside the window
-		}
-	}
 }
 
 func (r *Request) addItem(node Node, it *item, outer *envelope, n *nested) *coorddv1.Error {
