@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http/httptest"
 	"strings"
 	"sync"
@@ -19,9 +20,29 @@ import (
 
 // tenantRig is a gateway on a NATS server that accepts every login with the password "right".
 type tenantRig struct {
-	t      *testing.T
-	g      *Gateway
-	checks atomic.Int64 // wrong passwords that reached NATS
+	t       *testing.T
+	g       *Gateway
+	srv     *server.Server
+	checks  atomic.Int64           // wrong passwords that reached NATS
+	onWrite atomic.Pointer[func()] // precedes each write to NATS
+}
+
+// InProcessConn implements nats.InProcessConnProvider.
+func (r *tenantRig) InProcessConn() (net.Conn, error) {
+	conn, err := r.srv.InProcessConn()
+	return rigConn{conn, r}, err
+}
+
+type rigConn struct {
+	net.Conn
+	rig *tenantRig
+}
+
+func (c rigConn) Write(data []byte) (int, error) {
+	if hook := c.rig.onWrite.Load(); hook != nil {
+		(*hook)()
+	}
+	return c.Conn.Write(data)
 }
 
 func newTenantRig(t *testing.T, cfg Config) *tenantRig {
@@ -33,13 +54,13 @@ func newTenantRig(t *testing.T, cfg Config) *tenantRig {
 	if !srv.ReadyForConnections(testenv.Timeout) {
 		t.Fatal("NATS does not start")
 	}
-	r := &tenantRig{t: t}
+	r := &tenantRig{t: t, srv: srv}
 	cfg.Connect = func(login Login, opts ...nats.Option) (*nats.Conn, error) {
 		if login.Password != "right" {
 			r.checks.Add(1)
 			return nil, nats.ErrAuthorization
 		}
-		return nats.Connect("", append(opts, nats.InProcessServer(srv), nats.Timeout(testenv.Timeout))...)
+		return nats.Connect("", append(opts, nats.InProcessServer(r), nats.Timeout(testenv.Timeout))...)
 	}
 	cfg.CheckSession = func(context.Context, string, uint64, []byte) (bool, error) { return true, nil }
 	r.g = New(cfg)
@@ -117,6 +138,57 @@ func TestCallersAreBoundedAndSwept(t *testing.T) {
 	}
 	if r.call("b", "192.0.2.3", "GET /locks").x == r.call("b", "192.0.2.4", "GET /locks").x {
 		t.Error("two addresses of a tenant within its share have one caller, want one each")
+	}
+}
+
+// The test holds the mutex of a login's NATS connection, as a blocked write does.
+func TestStalledConnectionDelaysNoLogin(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t, Config{})
+	p := &r.g.callers
+	stalled := r.call("a", "192.0.2.1", "GET /locks").x
+	writing, resume := make(chan struct{}), make(chan struct{})
+	block := sync.OnceFunc(func() {
+		close(writing)
+		<-resume
+	})
+	r.onWrite.Store(&block)
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	defer close(resume)
+	requests.Go(func() { // an earlier write may already block the connection
+		if err := stalled.nc.Publish("x", nil); err != nil {
+			t.Errorf("Publish returned %v, want success", err)
+		}
+	})
+	<-writing
+	r.onWrite.Store(nil)
+
+	var finished atomic.Int64
+	requests.Go(func() {
+		p.done(stalled)
+		for _, user := range []string{"a", "b"} {
+			c, err := r.connect(user, "right", "192.0.2.1", "GET /locks")
+			if err != nil {
+				t.Errorf("the login of %s returned %v, want success", user, err)
+				return
+			}
+			p.done(c.x)
+			finished.Add(1)
+		}
+	})
+	testenv.Eventually(t, "two logins beside a blocked write", func() bool { return finished.Load() == 2 })
+}
+
+func TestClosedConnectionIsReplaced(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t, Config{})
+	old := r.call("a", "192.0.2.1", "GET /locks").x
+	defer r.g.callers.done(old)
+	old.nc.Close()
+	<-old.closed.Done()
+	if r.call("a", "192.0.2.1", "GET /locks").x.nc.IsClosed() {
+		t.Error("a login returned a closed connection, want a new one")
 	}
 }
 

@@ -83,6 +83,8 @@ type callers struct {
 	callersMu sync.Mutex
 	callers   fair.Pool // of all logins
 
+	// Every request of every tenant needs mu, so its holder must not call a method of nats.Conn: those
+	// methods wait while the connection writes.
 	mu        sync.Mutex
 	all       map[loginKey]*loginConn
 	logins    fair.Pool // counts all
@@ -262,7 +264,7 @@ func (x *loginConn) verifiedFor(h *holder) bool {
 func (x *loginConn) broken() bool {
 	select {
 	case <-x.ready:
-		return x.err != nil || x.nc.IsClosed()
+		return x.err != nil || x.closed.Err() != nil
 	default:
 		return false
 	}
