@@ -45,6 +45,7 @@ type call struct {
 	operation *operation // nil unless the call shares a request
 
 	reassigned   bool           // x is a second caller, because the body named another tenant
+	entered      bool           // see leave
 	priority     admit.Priority // the route's; admitBody raises that of a batch
 	slot         *admit.Slot    // nil unless the request has counted as a wait or a stream
 	arrival      admit.Lease    // see admit.HTTP.Enter
@@ -80,6 +81,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *call) handle() {
 	g, r := c.g, c.r
 	code := codeOK
+	defer c.leave()
 	defer c.releaseLeases() // also after a panic
 	err := c.serve()
 	c.releaseLeases()
@@ -100,6 +102,15 @@ func (c *call) handle() {
 			name = c.route.name
 		}
 		g.cfg.Observer.HTTPDone(name, code, time.Since(c.arrived), c.long || c.route == operationsRoute)
+	}
+}
+
+// leave ends the count of a request in flight. A delayed rejection counts until it is sent, because its
+// caller then retries. Otherwise thousands of rejected callers would never be paced.
+func (c *call) leave() {
+	if c.entered {
+		c.arrival.Release()
+		c.g.limits.Leave()
 	}
 }
 
@@ -135,7 +146,7 @@ func (c *call) serve() (err error) {
 		}
 	}
 	c.arrival = c.g.limits.Enter(c.ctx, c.tenant, c.priority)
-	defer c.g.limits.Leave()
+	c.entered = true
 	if err := c.readInput(); err != nil {
 		return err
 	}

@@ -186,5 +186,4 @@ func (c *call) releaseLeases() {
 	c.turn.Release()
 	c.memory.Release()
 	c.payload.Release()
-	c.arrival.Release()
 }
