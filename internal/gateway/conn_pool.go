@@ -66,7 +66,8 @@ func (c *call) connect() (*caller, error) {
 	case err == errWrongLogin && c.login == (Login{}):
 		return nil, c.unauthorized("authentication required: %s", loginAdvice)
 	case err == errWrongLogin:
-		return nil, c.unauthorized("authentication failed for user %q (%s)", c.login.User, LoginLimits)
+		return nil, c.unauthorized("authentication failed for user %q: check the name and the password (%s)",
+			c.login.User, LoginLimits)
 	case err == errTooManyLogins:
 		return nil, c.overloaded(err)
 	case err != nil:
