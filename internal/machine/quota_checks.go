@@ -204,6 +204,11 @@ func (m *Machine) repliesFull(s *session, c *Command) bool {
 }
 
 func (m *Machine) narrowWindowFull(s *session) Reply {
+	if m.onlyCleansUp(s) {
+		return m.fail(CodeWindowFull,
+			"a cleanup session can have only %d unacknowledged replies; the lowest outstanding seq is %d",
+			narrowWindow, s.floor).withSeq(s.floor)
+	}
 	return m.fail(CodeWindowFull,
 		"unacknowledged replies exceed the byte quota of namespace %s; the lowest outstanding seq is %d",
 		s.namespace, s.floor).withSeq(s.floor)

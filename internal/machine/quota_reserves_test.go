@@ -195,7 +195,9 @@ func TestCleanupSessionAddsNoState(t *testing.T) {
 	for range narrowWindow - 1 {
 		r.want(janitor.do(unmarkCommand("x", "k")), OK)
 	}
-	r.want(janitor.do(unmarkCommand("x", "k")), CodeWindowFull)
+	if text := r.want(janitor.do(unmarkCommand("x", "k")), CodeWindowFull).Detail.Text; !strings.Contains(text, "cleanup session") {
+		t.Errorf("WINDOW_FULL has the message %q, want the cleanup session as its cause", text)
+	}
 }
 
 func TestCleanupSessionsAreBounded(t *testing.T) {
