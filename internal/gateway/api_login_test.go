@@ -156,6 +156,36 @@ func TestLoginsReloadWhileInUse(t *testing.T) {
 	r.Do(what, basic("a", "another")...).Want(t, "the new password", 200, "")
 }
 
+// A request that arrives while its login's connection is reconnecting must report the revoked login,
+// because 503 would send the caller to another node.
+func TestOldPasswordIsRejectedRightAfterReload(t *testing.T) {
+	t.Parallel()
+	for _, request := range []string{"POST /locks/free", "PUT /locks/held", "DELETE /locks/held", "GET /locks/held"} {
+		t.Run(request, func(t *testing.T) {
+			t.Parallel()
+			cfg := withUsers(t, nodetest.SingleConfig(t, "n1"))
+			r := nodetest.Start(t, cfg)
+			nodetest.WaitLeader([]*nodetest.Node{r})
+			header := login("a")
+			held := r.Do("POST /locks/held?namespace=a", header...).Want(t, "acquire", 200, "")
+			if strings.HasPrefix(request, "PUT") || strings.HasPrefix(request, "DELETE") {
+				header = append(header, tokenHeader, held.Text("token"))
+			}
+			users := strings.ReplaceAll(apiUsers, "password-of-a", "another")
+			if err := os.WriteFile(cfg.NATSUsers, []byte(users), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if err := r.Tune(config.Tunables{LogLevel: "trace", PhiThreshold: 16}); err != nil {
+				t.Fatal(err)
+			}
+			// The outcome is unknown if the node published the request before it noticed the disconnect.
+			if got := r.Do(request+"?namespace=a", header...); got.Status != 504 {
+				got.Want(t, request+" with the old password", 401, "DENIED")
+			}
+		})
+	}
+}
+
 func TestCallerConnectionClosesWhenIdle(t *testing.T) {
 	t.Parallel()
 	r := nodetest.Start(t, nodetest.SingleConfig(t, "n1"))

@@ -56,7 +56,7 @@ func batch(c *call) error {
 		case !outcomeUnknown && codeOf(err) == coorddv1.CodeNotLeader && c.g.shouldFailFast():
 			return err
 		}
-		if e := errorOf(err); e.GetRetryable() && !c.x.nc.IsClosed() && c.relay.Retries(e) {
+		if e := errorOf(err); e.GetRetryable() && c.retries(e) {
 			backoff := batchBackoff
 			if e.GetCode() == coorddv1.CodeNotLeader {
 				backoff = retries.NoLeader(time.Since(sent))

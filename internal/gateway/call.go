@@ -137,6 +137,11 @@ func (c *call) serve() (err error) {
 			return err
 		}
 		defer c.g.callers.done(c.x)
+		defer func() {
+			if !c.wrote {
+				err = c.blameLogin(c.x.loginConn, err)
+			}
+		}()
 		if count := c.g.cfg.CountRequest; count != nil {
 			count(c.login.User, 1)
 			defer count(c.login.User, -1)

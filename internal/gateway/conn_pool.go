@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	coorddv1 "github.com/coordd/coordd/api/coordd/v1"
 	"github.com/coordd/coordd/internal/admit"
 	"github.com/coordd/coordd/pkg/client"
 )
@@ -63,11 +64,8 @@ func (c *call) connect() (*caller, error) {
 		conn, err = c.connectHolder(a, err)
 	}
 	switch {
-	case err == errWrongLogin && c.login == (Login{}):
-		return nil, c.unauthorized("authentication required: %s", loginAdvice)
 	case err == errWrongLogin:
-		return nil, c.unauthorized("authentication failed for user %q: check the name and the password (%s)",
-			c.login.User, LoginLimits)
+		return nil, c.wrongLogin()
 	case err == errTooManyLogins:
 		return nil, c.overloaded(err)
 	case err != nil:
@@ -79,7 +77,16 @@ func (c *call) connect() (*caller, error) {
 	if err != nil {
 		p.release(conn)
 	}
-	return x, err
+	return x, c.blameLogin(conn, err)
+}
+
+// blameLogin replaces the error of a request that was not executed because NATS revoked its login.
+// Such a request found the connection before the reconnect failed, and no other node would serve it.
+func (c *call) blameLogin(conn *loginConn, err error) error {
+	if codeOf(err) == coorddv1.CodeNotLeader && conn.nc.IsClosed() && rejectsLogin(conn.nc.LastError()) {
+		return c.wrongLogin()
+	}
+	return err
 }
 
 func (c *call) callerKey() callerKey { return callerKey{c.from, c.tenant, c.priority != admit.Normal} }

@@ -362,7 +362,7 @@ func (d *driver) Unanswered()                          { d.c.x.inbox.check(d.c.x
 func (d *driver) Jitter(t time.Duration) time.Duration { return t/2 + rand.N(t) }
 func (d *driver) Index() uint64                        { return d.c.g.cfg.Applied() }
 func (d *driver) Disconnected() bool                   { return d.c.r.Context().Err() != nil }
-func (d *driver) Retries(e *coorddv1.Error) bool       { return d.c.relay.Retries(e) }
+func (d *driver) Retries(e *coorddv1.Error) bool       { return d.c.retries(e) }
 func (d *driver) NoQuorum() bool                       { return d.c.g.noQuorum() }
 
 // readMessage decodes a JSON or protobuf message from the service. It ignores unknown fields, which

@@ -90,6 +90,15 @@ func (c *call) unauthorized(format string, args ...any) error {
 	return e
 }
 
+// wrongLogin rejects a request whose login NATS has rejected.
+func (c *call) wrongLogin() error {
+	if c.login == (Login{}) {
+		return c.unauthorized("authentication required: %s", loginAdvice)
+	}
+	return c.unauthorized("authentication failed for user %q: check the name and the password (%s)",
+		c.login.User, LoginLimits)
+}
+
 // fromPageScript reports whether a script in a browser sent a request. Node's fetch also sends
 // Sec-Fetch-Mode, but only browsers send Sec-Fetch-Site, and only over TLS or to the loopback
 // address.

@@ -39,6 +39,10 @@ func (c *call) beginRelay() error {
 	return nil
 }
 
+// retries reports whether the call retries after a temporary rejection. A closed connection never
+// reconnects.
+func (c *call) retries(e *coorddv1.Error) bool { return !c.x.nc.IsClosed() && c.relay.Retries(e) }
+
 // backoff returns the delay before the retry after err. That is usual, unless the rate limit has
 // assigned the retry a later turn.
 func (c *call) backoff(err error, usual time.Duration) time.Duration {
