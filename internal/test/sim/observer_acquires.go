@@ -321,7 +321,7 @@ func (o *observer) released(s *seenSession, c *replicated.Command, f uint64, r *
 		return
 	}
 	if n := *g.inside(); n > 1 {
-		if !o.lock(c.Name).isDelayed(f) || o.finished {
+		if !o.isLost(c.Name, f) || o.finished {
 			o.w.fail("entry %d frees %s of session %d, which has entered it %d times", o.index, c.Name, s.id, n)
 		}
 		// Until the upgrade is finished, a single release frees all entries of a revoked hold
@@ -374,12 +374,15 @@ func (o *observer) forced(c *replicated.Command, r *replicated.Reply) {
 		o.gone(g, f)
 		return
 	}
+	if o.isLost(c.Name, f) {
+		return // the earlier loss determines how long the hold blocks the lock
+	}
 	s := o.sessions[g.key.session]
 	least := s.deadline // may be in the past while expiry is paused
 	if g.delay > 0 {
 		least = max(least, o.now+g.delay)
 	}
-	if !s.ended && !o.lock(c.Name).isDelayed(f) && r.Lock.Until < least {
+	if r.Lock.Until < least {
 		o.w.fail("entry %d force-releases %s and blocks it until %d; its holder's lease ends at %d, and its delay is %d",
 			o.index, c.Name, r.Lock.Until, s.deadline, g.delay)
 	}

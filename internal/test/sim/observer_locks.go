@@ -49,9 +49,12 @@ func (l *seenLock) find(fence uint64) *seenHold {
 	return nil
 }
 
-func (l *seenLock) isDelayed(fence uint64) bool {
+// isLost reports whether a hold has expired or was revoked. That includes the current entry, which the
+// lock's holds do not show yet.
+func (o *observer) isLost(lock string, fence uint64) bool {
+	l := o.lock(lock)
 	h := l.find(fence)
-	return h != nil && h.delayed
+	return h != nil && h.delayed || o.delayed[fence] != 0 || l.endOf(o, o.fences[fence].acquire) < math.MaxInt64
 }
 
 // ending reports whether any hold has a lock-delay or max-hold deadline.

@@ -62,7 +62,7 @@ func (o *observer) mayMark(lock string, fence uint64) (replicated.Code, string) 
 	switch g := o.fences[fence]; {
 	case g.lock != lock || !o.holdExists(fence) || o.over[fence]:
 		return replicated.CodeNotHeld, "over"
-	case o.lock(lock).isDelayed(fence) || o.delayed[fence] != 0 || g.maxHold > 0 && g.ends() <= o.upTo:
+	case o.isLost(lock, fence):
 		return replicated.CodeNotHeld, "lost"
 	case g.mode != replicated.Exclusive:
 		return replicated.CodeBadRequest, "not exclusive"
